@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -161,14 +163,7 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 	return nil
 }
 
-func awaitHeartbeat(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(memberHeartbeat):
-		return true
-	}
-}
+func awaitHeartbeat(ctx context.Context) bool { return sleep.For(ctx, memberHeartbeat) == nil }
 
 // otherCohorts returns the cohort of each other instance in the group.
 func (m *member) otherCohorts(ctx context.Context) (cohorts []string, err error) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/apierr"
@@ -86,14 +87,7 @@ func (s *Service) spawn(work func()) {
 }
 
 // pause waits for retryPause, and reports whether the service still runs.
-func (s *Service) pause() bool {
-	select {
-	case <-time.After(retryPause):
-		return true
-	case <-s.ctx.Done():
-		return false
-	}
-}
+func (s *Service) pause() bool { return sleep.For(s.ctx, retryPause) == nil }
 
 func (s *Service) now() delivery.Now {
 	return delivery.Now{Date: s.broker.Now().UnixMilli(), Uptime: time.Since(s.started).Milliseconds()}
