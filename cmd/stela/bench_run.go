@@ -231,8 +231,7 @@ func commitOf(ctx context.Context, info versionInfo) string {
 
 // progress updates the progress line. If the output is not a terminal, it prints a line at longer intervals.
 func (c *benchRun) progress(p bench.Progress) {
-	file, ok := c.Err.(*os.File)
-	live := ok && isTerminal(file)
+	live := command.IsScreen(c.Err)
 	every := drawEvery
 	if !live {
 		every = progressInterval
