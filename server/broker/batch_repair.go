@@ -87,8 +87,11 @@ func (s replicaSource) writeStoredBatch(w *rpc.Writer, id record.Partition, firs
 	if len(runs) == 0 || runs[0].First > first || runs[0].IsCold() {
 		return fmt.Errorf("offset %d of partition %d is not here: %w", first, id, apierr.ErrOffsetOutOfRange)
 	}
-	run := &runs[0]
-	stored, held, err := s.broker.config.Log.Shard(p.state.shard.id).ReadWithoutRepair(run.Index, run.Position, run.Start, run.Bytes)
+	run, entries := &runs[0], p.state.shard.entries
+	stored, held, err := entries.ReadWithoutRepair(run.Index, run.Position, run.Start, run.Bytes)
+	if parts := p.state.shard.splitDamaged(run, first, err); parts != nil { // The damage may be in another batch.
+		stored, held, err = entries.ReadWithoutRepair(run.Index, run.Position, parts[0].Start, parts[0].Bytes)
+	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}

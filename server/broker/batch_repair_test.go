@@ -387,3 +387,23 @@ func TestDamageInAJoinedRunHidesOnlyItsBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestJoinedRunWithAnotherBatchDamagedOnEachNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, smallTail)
+		c.create("t", 1)
+		n := c.leader("t", 0)
+		p := n.partition("t", 0)
+		want := n.writeLarge(p, 3)
+		size, _ := p.Size(t.Context())
+		n.joinRuns(p, 3)
+		want = append(want, n.writeLarge(p, 40)...)
+		for id, node := range c.nodes {
+			node.flip(node.partition("t", 0), 0, func(header, _ int64) int64 { return header + int64(id)*size/3 - 100 })
+		}
+		if got := n.read(p, 0); !slices.Equal(got, want) {
+			t.Errorf("%d records, want %d", len(got), len(want))
+		}
+		n.readUntilRepaired(p)
+	})
+}
