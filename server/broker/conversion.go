@@ -84,10 +84,33 @@ func (s convertingShard) Leader() int32 { return s.group.Leader().Node }
 
 func (s convertingShard) Closed() bool { return s.isClosed() }
 
-// ReadAppendTimes can take all commands of the run, because it has no versions yet.
-func (s convertingShard) ReadAppendTimes(run *index.Run) ([]byte, error) {
-	commands, _, err := s.readEventCommands(run)
-	return commands, err
+// ReadAppendTimes uses the time of the run's entry. A gathered run may have been copied long after its
+// batches were appended, so there their own timestamps are the best that is known.
+func (s convertingShard) ReadAppendTimes(run *index.Run) (commands []byte, err error) {
+	tail, f, err := s.readTail(run)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Release()
+	footer, err := record.ParseFooter(tail)
+	if err != nil {
+		return nil, fmt.Errorf("entry %d: %w", run.Index, err)
+	}
+	stamp, err := layout.StampOf(footer)
+	if err != nil {
+		return nil, fmt.Errorf("entry %d: %w", run.Index, err)
+	}
+	if _, isCopy := layout.FindRewrite(footer); !isCopy || !cleaner.MayBeJoined(run) || footer.BatchCount() == 0 {
+		return layout.AppendTime{First: run.First, Time: stamp.Time}.Append(nil), nil
+	}
+	for i := range footer.BatchCount() {
+		row, at := footer.Batch(i), stamp.Time
+		if row.MaxTimestamp >= 0 {
+			at = min(at, row.MaxTimestamp)
+		}
+		commands = layout.AppendTime{First: row.BaseOffset, Time: at}.Append(commands)
+	}
+	return commands, nil
 }
 
 func (s convertingShard) BeginConversion(ctx context.Context, partition record.Partition) error {

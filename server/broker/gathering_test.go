@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -50,4 +51,22 @@ func TestReplayOfASmallTopic(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadUntilInATopicThatWasGatheredBeforeItsConversion(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := newMixedHistory(t, 0, 4)
+		h.write(10)
+		until := time.Now()
+		time.Sleep(time.Second)
+		h.write(10)
+		if time.Sleep(time.Minute); h.CompactionStats().GatheredRuns == 0 {
+			t.Fatal("nothing was gathered")
+		}
+		h.cluster.convert()
+		read, err := h.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "es", Key: []byte(h.keys[0]), Limit: 100, MinVersion: -1, Until: until})
+		if err != nil || len(read.Events) != 10 {
+			t.Errorf("%d events until the time of the tenth: %v", len(read.Events), err)
+		}
+	})
 }

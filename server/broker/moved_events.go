@@ -24,10 +24,6 @@ func (s *shard) ReadEventCommands(run *index.Run) (commands []byte, read int, er
 	if err := s.checkMovable(run); err != nil {
 		return nil, 0, err
 	}
-	return s.readEventCommands(run)
-}
-
-func (s *shard) readEventCommands(run *index.Run) (commands []byte, read int, err error) {
 	tail, f, err := s.readTail(run)
 	if err != nil {
 		return nil, 0, err
