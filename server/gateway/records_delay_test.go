@@ -1,6 +1,25 @@
 package gateway_test
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+func TestDelayBeyondRetentionBeforeAnyQueue(t *testing.T) {
+	withNode(t, func(n *node) {
+		send := func(status int, delay time.Duration) {
+			job := fmt.Sprintf(`{"value":"a","headers":[{"name":"deliver-at","value":"%d"}]}`, time.Now().Add(delay).UnixMilli())
+			n.call(status, "POST", "/v1/topics/jobs/records", job, "Content-Type", "application/jsonl", "Require-Delay", "true")
+		}
+		n.createTopic("jobs", 1, map[string]*string{"retention.ms": new("86400000")})
+		send(201, time.Hour)
+		send(422, 48*time.Hour)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.retention.hold.enable":true}}`)
+		send(201, 48*time.Hour)
+		n.says(`"backlog":2`, 200, "GET", queuePath, "")
+	})
+}
 
 func TestRequireDelay(t *testing.T) {
 	withNode(t, func(n *node) {

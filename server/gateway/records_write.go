@@ -61,7 +61,7 @@ func (s *Server) writeRecords(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	u, err := newUpload(topic, records)
-	if err = cmp.Or(err, s.config.Broker.CheckQuorum(), s.checkDelay(r, topic)); err != nil {
+	if err = cmp.Or(err, s.config.Broker.CheckQuorum(), s.checkDelay(r, topic, records)); err != nil {
 		return err
 	}
 	defer quotaOf(r).pause()()
