@@ -117,7 +117,7 @@ class InThreads(Handlers):
         try:
             if inspect.isawaitable(result := job.cancellation.is_set() or self._handler(job.message)):
                 return self._misused("the handler has returned a coroutine; use AsyncClient")
-            return self._outcome(job, result)
+            return self._outcome(job, result.result() if isinstance(result, Future) else result)
         except BaseException as error:
             if isinstance(error, (SystemExit, KeyboardInterrupt)):
                 self.fatal = error
@@ -182,7 +182,10 @@ class InTasks(Handlers):
             return
         try:
             result = self._handler(job.message)
-            failure = self._outcome(job, await result if inspect.isawaitable(result) else result)
+            result = await result if inspect.isawaitable(result) else result
+            if isinstance(result, (Future, asyncio.Future)):  # The job is still running in an executor or another task.
+                result = await asyncio.wrap_future(result)
+            failure = self._outcome(job, result)
         except (Exception, asyncio.CancelledError) as error:
             failure = error
         outcome.set_result(Interrupted() if self._watch.cancelled() else failure)

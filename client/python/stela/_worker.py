@@ -26,6 +26,17 @@ from ._values import Duration, seconds
 MAX_REQUESTS = 16
 
 
+def _describe(error: BaseException) -> str:
+    """Words an error for a dead letter. Its repr may lack the message, and may hold a job's data or a request's credentials."""
+    parts = []
+    for link in error, error.__cause__:
+        if link is not None:
+            parts.append(type(link).__name__)
+            with suppress(Exception):
+                parts.append(str(link))
+    return ": ".join(filter(None, parts)).encode(errors="backslashreplace").decode()[:1000]
+
+
 class Worker:
     """Other threads only call `start` and `stop`, and set `_exiting`."""
 
@@ -174,7 +185,7 @@ class Worker:
             if isinstance(error, UnavailableError) and error._client_id == id(self._nodes):  # An outage is not the job's fault.
                 return await self._settle(job.receipt, "return", retryAfter={job.receipt: 2})
             await self._settle(
-                job.receipt, "reject" if isinstance(error, Reject) else "release", errors={job.receipt: repr(error)[:1000]}
+                job.receipt, "reject" if isinstance(error, Reject) else "release", errors={job.receipt: _describe(error)}
             )
         finally:
             renewal.cancel()

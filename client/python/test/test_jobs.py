@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from typing import Any
 from unittest.mock import patch
@@ -107,6 +108,30 @@ class Jobs(Case):
         self.assertEqual(configs("/queues/" + self.name)["errors.deadletterqueue.topic.name"], "")
         with self.assertLogs("stela"):
             self.work(0, configs={"errors.deadletterqueue.copy.record.enable": "true"})
+
+    def test_dead_letter_has_the_message_and_cause_of_an_error(self) -> None:
+        def reject(message: Message) -> None:
+            raise Reject from causes[message.json()]
+
+        causes = [FileNotFoundError(2, "missing", "a.pdf"), UnicodeDecodeError("ascii", b"secret", 0, 1, "bad \udcff")]
+        for n in range(2):
+            self.topic.send(n)
+        with self.assertLogs("stela"):
+            self.work(2, reject)
+        eventually(lambda: api.get("/v1/queues/" + self.name).json()["deadLetters"] == 2)
+        letters = api.get(f"/v1/topics/dlq.{self.name}/queues/{self.name}/messages").text
+        self.assertIn("Reject: FileNotFoundError: [Errno 2] missing: 'a.pdf'", letters)
+        self.assertIn("UnicodeDecodeError", letters)
+        self.assertNotIn("secret", letters)
+
+    @both
+    def test_job_in_an_executor_has_the_outcome_of_its_future(self) -> None:
+        for n in range(2):
+            done(self.topic.send(n))
+        with ThreadPoolExecutor() as pool, self.assertLogs("stela"):
+            self.work(2, lambda message: pool.submit(divmod, 1, message.json()))
+        status = api.get("/v1/queues/" + self.name).json()
+        self.assertEqual((status["accepted"], status["backlog"]), (1, 1))
 
     def test_dead_letters_on_an_earlier_release(self) -> None:
         proxy, copies = Proxy(self), "errors.deadletterqueue.copy.record.enable"
