@@ -76,6 +76,9 @@ func (c *linkFlags) open(ctx context.Context, withSource bool) (l *link.Link, do
 	return l, done, nil
 }
 
+// errSource marks a failure to connect to the source.
+var errSource = errors.New("the source")
+
 func (c *linkFlags) connectToSource(ctx context.Context) (*kgo.Client, error) {
 	config, err := c.sourceConfig()
 	if err != nil {
@@ -95,7 +98,7 @@ func (c *linkFlags) connectToSource(ctx context.Context) (*kgo.Client, error) {
 	} else if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, kerr.UnsupportedSaslMechanism) {
 		hint = "check sasl.mechanism and sasl.jaas.config in --from-config"
 	}
-	return nil, command.WithHint(fmt.Errorf("the source: %w", err), "%s", hint)
+	return nil, command.WithHint(fmt.Errorf("%w: %w", errSource, err), "%s", hint)
 }
 
 // sourceConfig never uses the login for Stela, which the source must not see.
@@ -150,6 +153,9 @@ func checkTopicsOrAll(topics []string, all bool) error {
 // changeCopies applies a change that needs no source to the named copies, or else to all.
 func (c *linkFlags) changeCopies(ctx context.Context, topics []string, outcome string, change func(*link.Link, []string) error) error {
 	l, done, err := c.open(ctx, len(topics) == 0 && c.namesSource())
+	if errors.Is(err, errSource) {
+		fmt.Fprintln(c.Err, noteLine("if the source is gone, leave out --from and --from-config"))
+	}
 	if err != nil {
 		return err
 	}

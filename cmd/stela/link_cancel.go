@@ -1,6 +1,7 @@
 package main
 
 import (
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -22,6 +23,7 @@ to call the move off. With --all, --from chooses among several sources.`,
 			if err := checkTopicsOrAll(args, all); err != nil {
 				return err
 			}
+			c.config.Logger = slog.New(slog.NewTextHandler(g.Err, nil))
 			return c.changeCopies(cmd.Context(), args, "deleted", func(l *link.Link, topics []string) error {
 				if g.asks() {
 					loss := "this deletes the copies of " + strings.Join(topics, ", ") + ", and their groups' offsets in Stela"

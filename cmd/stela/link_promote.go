@@ -39,6 +39,7 @@ A promotion cannot be undone: an open topic gets nothing more from the source.`,
 	flags.BoolVar(&c.force, "force", false, "open the copies as they are, even if they lack records")
 	flags.DurationVar(&c.idle, "idle", 2*time.Second, "how long the source's topics must stand still")
 	flags.DurationVar(&c.timeout, "timeout", 2*time.Minute, "give up after this time")
+	flags.BoolVarP(&g.yes, "yes", "y", false, "do not ask on a terminal before --force opens the copies")
 	return cmd
 }
 
@@ -47,7 +48,7 @@ func (c *linkPromote) run(ctx context.Context, topics []string) error {
 		return err
 	}
 	if c.force {
-		return c.changeCopies(ctx, topics, "promoted", func(l *link.Link, topics []string) error { return l.ForcePromote(ctx, topics) })
+		return c.changeCopies(ctx, topics, "promoted", func(l *link.Link, topics []string) error { return c.forcePromote(ctx, l, topics) })
 	}
 	if c.idle < 0 || c.timeout <= c.idle {
 		return command.Usagef("--idle is %s; it must be at least 0, and less than the --timeout of %s", c.idle, c.timeout)
@@ -75,4 +76,14 @@ func (c *linkPromote) run(ctx context.Context, topics []string) error {
 		fmt.Fprintln(c.Err, noteLine("%v", problem))
 	}
 	return c.printStatus(status)
+}
+
+func (c *linkPromote) forcePromote(ctx context.Context, l *link.Link, topics []string) error {
+	fmt.Fprintln(c.Err, noteLine("with --force, the records that the copies still lack are never copied; 'stela link status' counts them"))
+	if c.asks() {
+		if err := c.askFor(ctx, "to go on, type promote", "promote"); err != nil {
+			return err
+		}
+	}
+	return l.ForcePromote(ctx, topics)
 }

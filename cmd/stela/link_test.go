@@ -19,7 +19,7 @@ import (
 func TestLinkCommands(t *testing.T) {
 	source, target := testcluster.Embedded(t, 1), testcluster.Embedded(t, 1)
 	old, s, from := shellAt(t, source), shellAt(t, target), " --from "+source.Kafka(1)
-	old.expect(0, "", "topic create orders ledger -p 1")
+	old.expect(0, "", "topic create orders ledger forced -p 1")
 	old.expect(0, "a\nb\nc\n", "produce orders")
 	old.expect(0, "", "group seek billing --to 2 --topic orders -p 0")
 	s.expect(2, "", "link run", "name the source")
@@ -44,7 +44,9 @@ func TestLinkCommands(t *testing.T) {
 	s.expect(1, "early\n", "produce orders", "POLICY_VIOLATION")
 	s.expect(0, "", "link promote orders --idle 0s"+from, "orders promoted")
 	s.expect(0, "d\n", "produce orders")
-	s.expect(0, "", "link cancel --all", "ledger deleted")
+	s.expect(0, "", "link promote --force forced", "forced promoted", "never copied")
+	s.expect(0, "", "group seek audit --to 0 --topic ledger -p 0")
+	s.expect(0, "", "link cancel --all", "ledger deleted", "group=audit offsets=ledger,0,0")
 	old.expect(0, "late\n", "produce orders")
 	s.expect(1, "", "link status"+from, "ledger unlinked", "orders promoted 1 1", "offset 3 of partition 0")
 }

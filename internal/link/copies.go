@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/internal/placed"
 )
@@ -85,7 +87,7 @@ func (l *Link) ForcePromote(ctx context.Context, names []string) error {
 }
 
 // Cancel deletes closed copies, and the groups that have offsets only in them. A running link then
-// copies them anew.
+// copies them anew. It logs the offsets first, because only Stela knows how far a moved group has come.
 func (l *Link) Cancel(ctx context.Context, names []string) error {
 	groups, err := l.target.groups(ctx, func(string) bool { return true })
 	if err != nil {
@@ -109,6 +111,11 @@ func (l *Link) Cancel(ctx context.Context, names []string) error {
 			emptied = append(emptied, name)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(groups)) {
+		if offsets := groups[name].formatOffsets(names); offsets != "" {
+			l.logger.Info("deleting a group's offsets", "group", name, "offsets", offsets)
+		}
+	}
 	deleted, err := l.target.admin.DeleteTopics(ctx, names...)
 	if err = cmp.Or(err, deleted.Error()); err != nil {
 		return fmt.Errorf("delete the copies: %w", err)
@@ -116,4 +123,17 @@ func (l *Link) Cancel(ctx context.Context, names []string) error {
 	// The offsets have gone with the topics, and a group without any expires if this fails.
 	_, _ = l.target.admin.DeleteGroups(ctx, emptied...)
 	return nil
+}
+
+// formatOffsets returns words of the form topic,partition,offset, which are the lines that
+// kafka-consumer-groups.sh reads with --from-file.
+func (g group) formatOffsets(topics []string) string {
+	var words []string
+	for p, committed := range g.offsets {
+		if slices.Contains(topics, p.topic) {
+			words = append(words, fmt.Sprintf("%s,%d,%d", p.topic, p.number, committed.offset))
+		}
+	}
+	slices.Sort(words)
+	return strings.Join(words, " ")
 }

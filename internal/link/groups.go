@@ -95,6 +95,19 @@ func (l *Link) surveyGroups(ctx context.Context, selects func(string) bool) *gro
 	return s
 }
 
+// surveySelectedGroups also returns the link's patterns that match no group.
+func (l *Link) surveySelectedGroups(ctx context.Context) (s *groupSurvey, unmatched []string) {
+	var listed []string
+	s = l.surveyGroups(kadm.RequireStable(ctx), func(name string) bool {
+		listed = append(listed, name)
+		return l.config.Groups.selects(name)
+	})
+	if s.err == nil {
+		unmatched = l.config.Groups.unmatched(listed)
+	}
+	return s, unmatched
+}
+
 // needs reports whether the records between a copy's end and its source's start are a loss. They are
 // not if the copy is new, or if all of their groups have consumed them in the source. Kafka Streams
 // deletes such records from its repartition topics.
@@ -137,6 +150,14 @@ func (s *survey) limit(name partitionName) int64 {
 	return unknown
 }
 
+// withoutLate moves an offset of the source back to the promotion, since Stela never gets later records.
+func (s *survey) withoutLate(name partitionName, offset int64) int64 {
+	if limit := s.limit(name); limit != unknown && s.named[name.topic].state == Promoted {
+		return min(offset, limit)
+	}
+	return offset
+}
+
 // compare returns the state of each group that has offsets in the surveyed topics.
 func (s *groupSurvey) compare(topics *survey) []GroupStatus {
 	statuses := []GroupStatus{}
@@ -146,6 +167,7 @@ func (s *groupSurvey) compare(topics *survey) []GroupStatus {
 		status, reads, behind, ahead := GroupStatus{Group: name, State: GroupEqual}, pending, false, false
 		for p, want := range source.offsets {
 			if have, ok := target.offsets[p]; topics.named[p.topic] != nil {
+				want.offset = topics.withoutLate(p, want.offset)
 				status.Behind += max(want.offset-have.offset, 0)
 				reads, behind, ahead = true, behind || !ok || have != want && have.offset <= want.offset, ahead || have.offset > want.offset
 			} else if !ok && topics.source.topics[p.topic] != nil && !slices.Contains(status.LeftOut, p.topic) {

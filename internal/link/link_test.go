@@ -140,9 +140,49 @@ func TestPromote(t *testing.T) {
 		m.config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		m.runBriefly()
 		m.to.wantOffset("billing", "orders", 13)
+		m.wantStatus("billing", GroupEqual, "")
 		m.wantStatus("orders", Promoted, "offset 13 of partition 0 (2 in all)")
 		if !strings.Contains(log.String(), "a producer has stayed behind") {
 			m.Errorf("the log is %q", &log)
+		}
+	})
+}
+
+func TestOutageIsNotIdleTime(t *testing.T) {
+	testMove(t, func(m *move) {
+		m.from.create("orders")
+		m.runBriefly()
+		outcome := make(chan error, 1)
+		go func() {
+			_, err := m.process().Promote(m.Context(), PromoteOptions{Idle: 15 * time.Second})
+			outcome <- err
+		}()
+		time.Sleep(time.Second)
+		m.from.nodes.Stop(1)
+		time.Sleep(15 * time.Second)
+		m.from.nodes.StartAll()
+		time.Sleep(7 * time.Second)
+		check(m.T, produce(m.from.client(), "orders", "retried"))
+		check(m.T, <-outcome)
+		m.wantEqual("orders")
+	})
+}
+
+func TestLogsWhatItDiscards(t *testing.T) {
+	testMove(t, func(m *move) {
+		m.from.create("orders")
+		m.from.write("orders", "abc")
+		m.runBriefly()
+		check(m.T, m.to.setConfigs(m.Context(), "orders", settings{"retention.ms": "-1"}))
+		m.to.commit("billing", "orders", 2)
+		var log bytes.Buffer
+		m.config.Logger, m.config.Groups = slog.New(slog.NewTextHandler(&log, nil)), NewFilter([]string{"bill.*"}, nil)
+		m.runBriefly()
+		check(m.T, New(m.config).Cancel(m.Context(), []string{"orders"}))
+		for _, want := range []string{"config=retention.ms from=-1 to=3600000000", `no group" pattern=bill.*`, "group=billing offsets=orders,0,2"} {
+			if !strings.Contains(log.String(), want) {
+				m.Errorf("the log lacks %q:\n%s", want, &log)
+			}
 		}
 	})
 }

@@ -48,6 +48,9 @@ func (l *problemLog) update(status *Status, err error) {
 		for _, pattern := range status.Unmatched {
 			note(subject{"a pattern matches no topic", "pattern", pattern}, "the source shows this user no such topic; only * is special in a pattern")
 		}
+		for _, pattern := range status.UnmatchedGroups {
+			note(subject{"a pattern matches no group", "pattern", pattern}, "the source shows this user no such group; only * is special in a pattern")
+		}
 	}
 	l.rounds = rounds
 }

@@ -98,10 +98,15 @@ type promoter struct {
 // A stillness is a time in which a source topic's ends have not changed.
 type stillness struct {
 	ends     []int64
-	since    time.Time
+	length   time.Duration
+	seenAt   time.Time
 	written  bool // The ends have changed during the promotion.
 	compared bool // The keys have been compared at these ends.
 }
+
+// minStillRounds limits one round's share of the idle time. Producers cannot write while
+// the source is down, so a long time between two rounds does not show that they have stopped.
+const minStillRounds = 4
 
 // finish returns what keeps the topics from being opened. If nothing does, it copies the groups.
 func (p *promoter) finish(ctx context.Context, s *survey) ([]GroupStatus, error) {
@@ -116,9 +121,9 @@ func (p *promoter) finish(ctx context.Context, s *survey) ([]GroupStatus, error)
 	if err := cmp.Or(obstacle, watching); err != nil {
 		return nil, err
 	}
-	groups, err := p.copyGroups(ctx, s)
+	groups, _, err := p.copyGroups(ctx, s)
 	if err == nil && slices.ContainsFunc(groups, func(g GroupStatus) bool { return g.State == GroupBehind || g.Behind > 0 }) {
-		groups, err = p.copyGroups(ctx, s) // The states were from before the commits.
+		groups, _, err = p.copyGroups(ctx, s) // The states were from before the commits.
 	}
 	for _, g := range groups {
 		if g.Problem != "" && g.State != GroupMoved {
@@ -142,10 +147,13 @@ func (p *promoter) obstacle(ctx context.Context, t *pair, surveyed time.Time) er
 	}
 	still := p.seen[t.name]
 	if ends := t.source.ends(); still == nil || !slices.Equal(still.ends, ends) {
-		still = &stillness{ends: ends, since: time.Now(), written: still != nil}
+		still = &stillness{ends: ends, seenAt: time.Now(), written: still != nil}
 		p.seen[t.name] = still
+	} else {
+		still.length += min(surveyed.Sub(still.seenAt), max(p.idle/minStillRounds, hurriedInterval))
+		still.seenAt = surveyed
 	}
-	isIdle := surveyed.Sub(still.since) >= p.idle
+	isIdle := still.length >= p.idle
 	if still.written && !isIdle {
 		return errors.New("the source still receives records; stop its producers")
 	}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-
 	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/internal/sleep"
 )
@@ -33,7 +31,7 @@ func (l *Link) Run(ctx context.Context) {
 		var status *Status
 		if err == nil {
 			status = s.status(l.config.Topics)
-			status.Groups, err = r.copyGroups(ctx, s)
+			status.Groups, status.UnmatchedGroups, err = r.copyGroups(ctx, s)
 			l.latest.Store(status)
 		}
 		if pause = roundInterval; hurry {
@@ -115,7 +113,7 @@ func (r *runner) copyConfigs(ctx context.Context, s *survey) {
 		reported := maps.Clone(t.omitted)
 		if err == nil {
 			err = applyAccepted(changes(p.source.configs, p.copy.configs, s.target.brokers, t.omitted), t.omitted, func(set settings) error {
-				return r.target.setConfigs(ctx, p.name, set)
+				return r.overwriteConfigs(ctx, p.copy, set)
 			})
 		}
 		if p.fail(err); err == nil {
@@ -127,6 +125,20 @@ func (r *runner) copyConfigs(ctx context.Context, s *survey) {
 			}
 		}
 	})
+}
+
+// overwriteConfigs reports the values that it replaces. Somebody may have raised a copy's retention
+// in Stela, and would otherwise rely on it.
+func (r *runner) overwriteConfigs(ctx context.Context, copied *topic, set settings) error {
+	if err := r.target.setConfigs(ctx, copied.name, set); err != nil {
+		return err
+	}
+	for name, value := range set {
+		if old := copied.configs[name]; old.own {
+			r.logger.Warn("replaced a config, because a copy follows its source until the promotion", "topic", copied.name, "config", name, "from", old.value, "to", value)
+		}
+	}
+	return nil
 }
 
 var errRetired = errors.New("the partition has changed")
@@ -196,9 +208,10 @@ func (r *runner) startFeeds(ctx context.Context, s *survey) {
 	r.copier.start(ctx, started)
 }
 
-// copyGroups is the second part of a round. It returns the groups' states from before its commits.
-func (r *runner) copyGroups(ctx context.Context, topics *survey) ([]GroupStatus, error) {
-	s := r.surveyGroups(kadm.RequireStable(ctx), r.config.Groups.selects)
+// copyGroups is the second part of a round. It returns the groups' states from before its commits,
+// and the patterns that match no group.
+func (r *runner) copyGroups(ctx context.Context, topics *survey) ([]GroupStatus, []string, error) {
+	s, unmatched := r.surveySelectedGroups(ctx)
 	if s.err == nil {
 		maps.DeleteFunc(r.groups, func(name string, _ *groupCopy) bool { return s.source[name].offsets == nil })
 	}
@@ -216,5 +229,5 @@ func (r *runner) copyGroups(ctx context.Context, topics *survey) ([]GroupStatus,
 			statuses[i].Problem = g.err.Error()
 		}
 	}
-	return statuses, s.err
+	return statuses, unmatched, s.err
 }

@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 // A State says how far a topic has moved.
@@ -42,7 +40,7 @@ type Status struct {
 	Groups []GroupStatus `json:"groups"`
 	// Unmatched are the patterns that match no topic of the source.
 	Unmatched []string `json:"unmatched,omitempty"`
-	// UnmatchedGroups are the patterns that match no group. Run and Promote do not look for them.
+	// UnmatchedGroups are the patterns that match no group. Promote does not report them.
 	UnmatchedGroups []string `json:"unmatchedGroups,omitempty"`
 }
 
@@ -89,15 +87,9 @@ func (l *Link) Status(ctx context.Context) (*Status, error) {
 
 // statusWithGroups returns a status even with an error, which says why groups may be missing.
 func (l *Link) statusWithGroups(ctx context.Context, s *survey) (*Status, error) {
-	var listed []string
-	groups := l.surveyGroups(kadm.RequireStable(ctx), func(name string) bool {
-		listed = append(listed, name)
-		return l.config.Groups.selects(name)
-	})
+	groups, unmatched := l.surveySelectedGroups(ctx)
 	status := s.status(l.config.Topics)
-	if status.Groups = groups.compare(s); groups.err == nil {
-		status.UnmatchedGroups = l.config.Groups.unmatched(listed)
-	}
+	status.Groups, status.UnmatchedGroups = groups.compare(s), unmatched
 	return status, groups.err
 }
 
