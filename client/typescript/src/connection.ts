@@ -84,7 +84,8 @@ export class Connection {
       const url = new URL(node.includes('://') ? node : `${tls ? 'https' : 'http'}://${node.trim()}`);
       const isLocal = /^(localhost|127\.[\d.]+|\[::1\])$/.test(url.hostname);
       if (url.username) throw new TypeError('give the login as user and password, not in the address');
-      if (url.protocol !== 'https:' && (url.protocol !== 'http:' || tls || ((user || token) && !isLocal))) throw new TypeError(`${url} is not encrypted: use https://`);
+      if (!/^https?:$/.test(url.protocol)) throw new TypeError(`the client does not speak ${url.protocol}//: give the HTTP address of a node, such as 127.0.0.1:9644`);
+      if (url.protocol === 'http:' && (tls || ((user || token) && !isLocal))) throw new TypeError(`${url} is not encrypted: use https://`);
       return url.href.replace(/\/$/, '');
     });
     if (!Object.values(tls ?? {}).every((pem) => pem === undefined || String(pem).includes('-----BEGIN'))) {

@@ -56,12 +56,13 @@ export function encode(event: NewEvent): object {
 }
 
 export function expectation(expected: Expected): string {
-  return expected === -1 ? 'none' : String(expected);
+  // A version that a program has kept in a database may come back as a string or a bigint.
+  return String(expected) === '-1' ? 'none' : String(expected);
 }
 
 /** Without a version, the cluster may not recognize a repeat in a busy stream, so such a write is sent once. */
 export function isVersion(expected: Expected | undefined): boolean {
-  return expected === 'none' || typeof expected === 'number';
+  return expected !== undefined && /^(none|\d+)$/.test(expectation(expected));
 }
 
 /** Copies events into an array, because an iterator yields them only once. */

@@ -19,8 +19,8 @@ export interface Appended {
 export type Handled = Appended;
 
 interface Selection {
-  /** The first version. Default: the stream's start, or its end when reading backward. */
-  from?: number;
+  /** The first version, or "end". Default: the stream's start, or its end when reading backward. */
+  from?: number | 'end';
   types?: string[];
 }
 

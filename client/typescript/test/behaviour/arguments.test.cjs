@@ -59,6 +59,18 @@ test('null stands for the default logger', () => {
   expect(() => connect({ warn: null })).not.toThrow();
 });
 
+test('the address of another database is not mistaken for a lack of TLS', () => {
+  expect(() => connect({ nodes: 'kurrentdb://127.0.0.1:2113?tls=false' })).toThrow('give the HTTP address');
+});
+
+test.each([['number', Number], ['bigint', BigInt], ['string', String]])('an append whose version is a %s is retried', async (_, version) => {
+  const { topic, proxy } = await watched();
+  proxy.before = (_, response) => proxy.requests.length % 2 === 1 && response.writeHead(504).end();
+  expect(await topic.stream('a').append(version(-1), [event])).toMatchObject({ version: 0 });
+  expect(await topic.stream('a').append(version(0), [event])).toMatchObject({ version: 1 });
+  expect(await topic.append([{ ...event, key: 'a' }], { expected: { a: version(1) } })).toMatchObject({ versions: { a: 2 } });
+});
+
 test('any iterable of events is stored', async () => {
   const { topic } = await watched({ configs: { 'eventstore.tags': 'true' } });
   function* two() {
