@@ -78,8 +78,11 @@ type ConflictError struct {
 	Unseen   []StoredEvent // after the expected version, at most MaxUnseen, oldest first
 }
 
-// Error tells both versions.
+// Error tells both versions. An append that expects any version conflicts if only some of its events are stored.
 func (e *ConflictError) Error() string {
+	if e.Expected == ExpectAny {
+		return fmt.Sprintf("the stream already has some of these ids; leave those events out or give them new ids: %v", apierr.ErrVersionConflict)
+	}
 	return fmt.Sprintf("expected version %s, the stream is at %d: %v", e.Expected, e.Actual, apierr.ErrVersionConflict)
 }
 

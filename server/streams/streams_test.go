@@ -2,6 +2,7 @@ package streams
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -59,6 +60,18 @@ func TestParseExpected(t *testing.T) {
 	for _, text := range []string{"", "-1", "+1", "1.5", "Any", "99999999999999999999"} {
 		if _, err := ParseExpected(text); !errors.Is(err, apierr.ErrInvalidRequest) {
 			t.Errorf("%q: %v", text, err)
+		}
+	}
+}
+
+func TestConflictNamesItsCause(t *testing.T) {
+	for conflict, want := range map[*ConflictError]string{
+		{Expected: ExpectAny, Actual: 0}:     "some of these ids",
+		{Expected: ExpectExists, Actual: -1}: "the stream is at -1",
+		{Expected: ExpectNone, Actual: 0}:    "the stream is at 0",
+	} {
+		if got := conflict.Error(); !strings.Contains(got, want) {
+			t.Errorf("%s at version %d: got %q, want %q in it", conflict.Expected, conflict.Actual, got, want)
 		}
 	}
 }
