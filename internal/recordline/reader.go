@@ -131,6 +131,9 @@ func checkSyntax(text []byte) error {
 	case charset.IsWide(text):
 		return charset.Check(text)
 	case !utf8.Valid(text):
+		if bytes.Contains(text, []byte(`"tstype":`)) { // Converting kcat's output would corrupt records such as Avro.
+			return fmt.Errorf("the record is %w, so 'kcat -J' wrote invalid JSON; read the topic with 'stela consume -o json' instead", charset.ErrNotUTF8)
+		}
 		return fmt.Errorf("the text is %w; convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'", charset.ErrNotUTF8)
 	case !json.Valid(text):
 		return fmt.Errorf("%w%s", json.Unmarshal(text, &struct{}{}), example)
