@@ -113,6 +113,9 @@ func (c *consume) run(ctx context.Context) error {
 	}
 	if errors.Is(err, context.Canceled) {
 		err = nil // Ctrl-C is the normal end of a command that follows a topic
+		if c.exit {
+			err = fmt.Errorf("interrupted after %d records, before the end of topic %s; the output is incomplete", c.printed, c.topic)
+		}
 	}
 	return firstError(err, c.out.Flush())
 }
@@ -146,6 +149,11 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 		return err
 	}
 	defer cl.CloseAllowingRebalance()
+	if !c.exit && c.group == "" && len(c.partitions) == 0 {
+		watching, stop := context.WithCancel(ctx)
+		defer stop()
+		go c.followNewPartitions(watching, adm, cl, len(spans))
+	}
 	if c.tail > 0 {
 		if err := c.printTail(ctx, cl, first, spans); err != nil || c.exit || c.isDone() {
 			return err
@@ -160,7 +168,7 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 		err := c.poll(polling, cl, spans)
 		cancel()
 		if err != nil && (!errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil) {
-			return err
+			return firstError(ctx.Err(), err)
 		}
 		if c.committed {
 			spans.dropAborted(ctx, first, c.topic)
@@ -172,6 +180,24 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 		}
 	}
 	return nil
+}
+
+// followNewPartitions makes cl read each partition that is added to the topic, from its start, until ctx ends.
+func (c *consume) followNewPartitions(ctx context.Context, adm *kadm.Client, cl *kgo.Client, known int) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+		topics, err := adm.ListTopicsWithInternal(ctx, c.topic)
+		if err != nil {
+			continue // The next attempt finds the same partitions.
+		}
+		for ; known < len(topics[c.topic].Partitions); known++ {
+			cl.AddConsumePartitions(map[string]map[int32]kgo.Offset{c.topic: {int32(known): kgo.NewOffset().AtStart()}})
+		}
+	}
 }
 
 func (c *consume) isDone() bool { return c.count > 0 && c.printed >= c.count }

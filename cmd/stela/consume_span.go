@@ -121,8 +121,12 @@ func (c *consume) spans(ctx context.Context, adm *kadm.Client, from startPositio
 		result[end.Partition] = s
 	})
 	if c.group != "" {
-		if err := result.startAtCommitted(ctx, c.globalFlags, c.group, c.topic); err != nil {
+		moved, err := result.startAtCommitted(ctx, c.globalFlags, c.group, c.topic)
+		if err != nil {
 			return nil, err
+		}
+		if moved && (c.fromBeginning || c.offset != "" || c.fromTime != "") {
+			fmt.Fprintln(c.Err, noteLine("group %s resumes from its committed offsets, not from the given start; move it with 'stela group seek', or omit --group", c.group))
 		}
 	}
 	if from.at < 0 {
@@ -179,18 +183,20 @@ func listOffsets(ctx context.Context, list command.OffsetLister, topics ...strin
 	return offsets, nil
 }
 
-// startAtCommitted makes the ranges begin at the group's committed offsets.
-func (p partitionRanges) startAtCommitted(ctx context.Context, g *globalFlags, group, topic string) error {
+// startAtCommitted makes the ranges begin at the group's committed offsets, and reports whether that moved any.
+func (p partitionRanges) startAtCommitted(ctx context.Context, g *globalFlags, group, topic string) (moved bool, err error) {
 	committed, err := g.fetchOffsets(ctx, group)
 	if err != nil {
-		return err
+		return false, err
 	}
 	for partition, span := range p {
 		if offset, ok := committed.Lookup(topic, partition); ok {
-			span.begin = max(offset.At, span.first)
+			begin := max(offset.At, span.first)
+			moved = moved || begin != span.begin
+			span.begin = begin
 		}
 	}
-	return nil
+	return moved, nil
 }
 
 // dropCommitted removes the ranges that the group has committed completely, or that retention has removed.
@@ -205,7 +211,7 @@ func (p partitionRanges) dropCommitted(ctx context.Context, g *globalFlags, adm 
 			span.begin = max(span.begin, span.first)
 		}
 	}
-	if err := p.startAtCommitted(ctx, g, group, topic); err != nil {
+	if _, err := p.startAtCommitted(ctx, g, group, topic); err != nil {
 		return err
 	}
 	p.dropEmpty()

@@ -69,6 +69,10 @@ func (g *globalFlags) exportTopic(ctx context.Context, topic, path string, noWai
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return fmt.Errorf("%s is not a regular file; name one, or redirect the output with >", path)
 	}
+	switch ending := filepath.Ext(path); ending {
+	case ".zst", ".zstd", ".xz", ".bz2", ".lz4", ".zip", ".csv", ".parquet", ".avro":
+		fmt.Fprintln(g.Err, noteLine("the file will contain plain JSON Lines although its name ends in %s; use .jsonl, or .jsonl.gz to compress it", ending))
+	}
 	if err := writeComplete(path, export); err != nil {
 		return err
 	}
