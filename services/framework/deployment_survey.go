@@ -3,8 +3,10 @@ package framework
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -98,7 +100,35 @@ func (s *survey) component(ctx context.Context, d *Definition, shared *checkpoin
 	if len(c.Release.Calls) > 0 {
 		c.Records = s.countRecords(ctx, d.Inputs)
 	}
+	if c.MayRepeatCalls() {
+		if c.Outsiders, err = s.outsiders(ctx); err != nil {
+			return c, err
+		}
+	}
 	return c, nil
+}
+
+// outsiders returns the latest release of each entity with reactions that the program does not have, as far as it
+// may read them. A program whose only entity was renamed has no other trace of its past.
+func (s *survey) outsiders(ctx context.Context) (releases []deploy.Description, err error) {
+	ids, err := s.log.TopicIDs(ctx) // Without names, it lists all topics.
+	if err != nil {
+		return nil, s.excuse(err)
+	}
+	for _, topic := range slices.Sorted(maps.Keys(ids)) {
+		name, hasRoutes := strings.CutSuffix(topic, "-input-routes")
+		if !hasRoutes || slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.routesTopic() == topic }) {
+			continue
+		}
+		shared := checkpoints.NewLog()
+		if _, err := s.readCheckpoints(ctx, (&Definition{Name: name}).checkpointTopic(), shared); err != nil && !client.IsDenied(err) {
+			return nil, err
+		}
+		if past := shared.Releases(); len(past) > 0 {
+			releases = append(releases, past[len(past)-1])
+		}
+	}
+	return releases, nil
 }
 
 func (s *survey) excuse(err error) error {

@@ -238,10 +238,18 @@ func TestPlan(t *testing.T) {
 		if err := app.printPlan(h.t.Context(), h.log); err == nil || !strings.Contains(out.String(), "RenameCall") {
 			h.t.Errorf("the plan of an App is %s: %v", &out, err)
 		}
-		// A lone component with a new name looks like a new service.
-		plan := h.plan(auction{invoices: "billing", arrange: func(all []Component) []Component { return all[1:2] }})
-		if want := fmt.Sprintf("up to %d past inputs in topic lots may cause calls", h.sold); !strings.Contains(plan, want) {
-			h.t.Errorf("the plan lacks %q:\n%s", want, plan)
+		// A lone entity with a new name is recognized only by its declarations.
+		asNew := fmt.Sprintf("up to %d past inputs in topic lots may cause calls", h.sold)
+		for _, c := range []change{
+			{name: "renamed", want: `c.RenamedFrom("invoices")`},
+			{name: "unrelated", release: auction{after: func(c *Entity[invoice]) { c.UnrelatedTo("invoices") }}, want: asNew},
+			{name: "another call", release: auction{call: "mail"}, want: asNew},
+			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: asNew},
+		} {
+			c.release.invoices, c.release.arrange = "billing", func(all []Component) []Component { return all[1:2] }
+			if plan := h.plan(c.release); !strings.Contains(plan, c.want) {
+				h.t.Errorf("%s: the plan lacks %q:\n%s", c.name, c.want, plan)
+			}
 		}
 	})
 }

@@ -34,7 +34,7 @@ func (m *ReadModel[S]) RenamedFrom(first string) {
 // StoredName returns the service's name in the log and on disk. It differs from Name after RenamedFrom.
 func (d *Definition) StoredName() string { return cmp.Or(d.firstName, d.Name) }
 
-// UnrelatedTo says that a new entity is not one that has left its program, under another name.
+// UnrelatedTo says that a new entity is not another name for one that has left its program, or that has the same declarations.
 func (c *Entity[S]) UnrelatedTo(entity string) {
 	c.retired = append(c.retired, deploy.Item{Kind: deploy.Entity, Name: entity})
 }

@@ -27,6 +27,9 @@ type Component struct {
 	Records map[string]int64
 	// Starts has the StartAt with which each added reaction began, or nil if it had none.
 	Starts map[Input]*time.Time
+	// Outsiders are the latest releases of the entities in the log that the program does not have. They are
+	// needed only if MayRepeatCalls.
+	Outsiders []Description
 }
 
 // IsDeployed reports whether the release is the one that started last. It has then passed the

@@ -35,6 +35,34 @@ func (c *comparison) compareIdentity(p Program) {
 		c.reject(fmt.Sprintf("entity %s is gone and this one is new, %s", name, harm),
 			fmt.Sprintf("add c.RenamedFrom(%q), or c.UnrelatedTo(%[1]q) if it is another entity", name))
 	}
+	if len(c.findings) > 0 {
+		return
+	}
+	for _, other := range c.Outsiders {
+		if now.continues(other) && !slices.Contains(now.Retired, Item{Kind: Entity, Name: other.Name}) {
+			c.reject(fmt.Sprintf("it is new but has the events, reactions and calls of entity %s, so it would repeat the calls for all past inputs", other.Name),
+				fmt.Sprintf("add c.RenamedFrom(%q), or c.UnrelatedTo(%[1]q) if it is another entity", other.Name))
+		}
+	}
+}
+
+// MayRepeatCalls reports whether the component is a new entity with calls and past inputs.
+func (c Component) MayRepeatCalls() bool {
+	return c.isNew() && len(c.Release.Calls) > 0 && slices.ContainsFunc(c.Release.Reads, func(r Read) bool { return c.Records[r.Topic] > 0 })
+}
+
+// continues reports whether d has all event types, reactions and calls of an entity that has some of each.
+func (d Description) continues(old Description) bool {
+	isGone := func(r Read) bool {
+		_, kept := d.read(r.Input)
+		return !kept && r.Topic != old.Topic // An entity's own topic is renamed with it.
+	}
+	return includes(d.Events, old.Events) && includes(d.Calls, old.Calls) && len(old.Reads) > 0 && !slices.ContainsFunc(old.Reads, isGone)
+}
+
+// includes reports whether part has names, and whole has all of them.
+func includes[V any](whole, part map[string]V) bool {
+	return len(part) > 0 && !slices.ContainsFunc(names(part), func(name string) bool { return !has(whole, name) })
 }
 
 // goneEntities returns the entities that have left the program without a declared reason.
