@@ -16,6 +16,8 @@ import (
 // instances check that its owner is alive.
 const maxSilence = 2 * publishPeriod
 
+func (d *Definition) group() string { return d.StoredName() + "." + d.Topic }
+
 // A groupMember gets partitions from the service's group, and runs their inputs, calls and timers.
 type groupMember struct {
 	*env
@@ -157,7 +159,7 @@ func (g *groupMember) join(ctx context.Context, identity, cohort string, partiti
 		share, assign = g.division.join, func(all []int32) { g.division.accept(placement.Share{Own: all, Hold: all}) }
 	}
 	if !g.shared.denied.Load() {
-		group := g.definition.StoredName() + "." + g.definition.Topic
+		group := g.definition.group()
 		err := share(ctx, client.Membership{
 			Group: group, Topic: g.definition.Topic, Partitions: partitions, Instance: identity, Cohort: cohort,
 			Assign: assign, RollCall: g.suspectsOwner,

@@ -54,6 +54,9 @@ func (c *commandLine) reset(ctx context.Context) error {
 		d := component.Definition()
 		if topics = append(topics, d.checkpointTopic()); d.Topic != "" {
 			topics = append(topics, d.routesTopic(), d.Topic)
+			if err := checkStopped(ctx, log, &d); err != nil {
+				return err
+			}
 		}
 		if d.external != nil {
 			store, err := d.external.open(ctx, external.Options{Scratch: true, Local: true, Logger: slog.New(slog.DiscardHandler)})
@@ -72,6 +75,19 @@ func (c *commandLine) reset(ctx context.Context) error {
 		deletions = append(deletions, deletion{"topic " + topic, func() error { return log.DeleteTopic(ctx, topic) }})
 	}
 	return c.runDeletions(deletions)
+}
+
+// checkStopped finds the instances with other directories, including those of a production cluster
+// that a tunnel has given a loopback address. A service may run without the permission for its group.
+func checkStopped(ctx context.Context, log *client.Client, d *Definition) error {
+	members, err := log.CountMembers(ctx, d.group())
+	if members > 0 {
+		return fmt.Errorf("%s is running on this log; stop all instances first, and wait 10 seconds if you have killed one", d.Name)
+	}
+	if client.IsDenied(err) {
+		return nil
+	}
+	return err
 }
 
 // stateDeletions covers the directories of all components, including those that the program no longer has.
