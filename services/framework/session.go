@@ -40,6 +40,7 @@ type session struct {
 	inputs    *inputLoop
 	member    *groupMember
 	division  *division // nil unless the entity is divided
+	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
 	target atomic.Int64 // number of events below those ends
@@ -88,7 +89,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	}
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
-		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division,
+		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
 	}
 }
 
@@ -124,6 +125,12 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		return err
 	}
 	s.target.Store(end.Events())
+	for _, topic := range s.declared {
+		if partitions := len(end[topic.Name]); topic.Name == s.definition.Topic && partitions < int(topic.Partitions) {
+			s.logger.Warn("an existing topic keeps its partitions, which limit how many instances share the work",
+				"service", s.definition.Name, "partitions", partitions, "declared", topic.Partitions)
+		}
+	}
 	for _, step := range []func() error{
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
