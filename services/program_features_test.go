@@ -204,6 +204,55 @@ func TestOwnRoutesAndMiddleware(t *testing.T) {
 	wantRunOf(t, pantry{components: all}, "--help", 0, "POST /seven/{id}")
 }
 
+func TestRouteReadsItsOwnCommands(t *testing.T) {
+	t.Parallel()
+	c, sums := jars("jars"), framework.NewReadModel[int]("sums")
+	c.Divide()
+	framework.Project(sums, "jars", "jar.filled", nil, func(sum *int, e jar) { *sum += e.Beans })
+	fill := framework.Route("POST /fill/{id}", func(r *framework.Request) error {
+		if _, err := r.Command("jars", r.Name("id"), "fill", "key", jar{7}); err != nil {
+			return err
+		}
+		sum, err := framework.Get[int](r, "sums", r.Name("id"))
+		if err != nil {
+			return err
+		}
+		return r.JSON(http.StatusOK, sum)
+	})
+	find := framework.Route("GET /find", func(r *framework.Request) error {
+		_, err := framework.Get[jar](r, "jars", r.Query("id"))
+		return err
+	})
+	caller := startPantry(t, testcluster.Embedded(t, 1), t.TempDir(), c, sums, fill, find).caller
+	for i := range 30 {
+		wantResponse(t, caller, commandCall(fmt.Sprint("/fill/", i), "", ""), 200, "7")
+	}
+	wantResponse(t, caller, web.Call{Path: "/find"}, 404, "no stream")
+}
+
+func TestRoutePatterns(t *testing.T) {
+	for path, isValid := range map[string]bool{
+		"/": true, "/a/{user_id}/": true, "/v{n}/jars:search": true,
+		"/a/:id": false, "/a/*": false, "/{path...}": false, "/{$}": false, "/{id:[0-9]+}": false, "/{id}.json": false,
+	} {
+		t.Run(path, func(t *testing.T) {
+			defer func() {
+				if mistake := recover(); (mistake == nil) != isValid {
+					t.Errorf("the mistake is %v", mistake)
+				}
+			}()
+			framework.Route("GET "+path, func(*framework.Request) error { return nil })
+		})
+	}
+}
+
+func TestIgnoredPartitionsAreLogged(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.Embedded(t, 1)
+	succeed(t, connect(t, cluster.ClientConfig()).CreateTopics(t.Context(), client.EventStoreTopic("jars", 2)))
+	startPantry(t, cluster, t.TempDir(), jars("jars")).await("log", "keeps its partitions.*partitions=2 declared=6")
+}
+
 func TestReset(t *testing.T) {
 	t.Parallel()
 	cluster, data := testcluster.Embedded(t, 1), t.TempDir()
@@ -213,7 +262,21 @@ func TestReset(t *testing.T) {
 	wantResponse(t, p.caller, fillJar("a", "1", `{"Beans":6}`), 200, "")
 	p.await("/pots/a", `"Beans":6`)
 	wantRunOf(t, newPantry(), reset+" --yes", 1, "stop all instances")
+	log := connect(t, cluster.ClientConfig())
+	awaitMembers := func(want int) {
+		testcluster.Eventually(t, "the groups settle", func(ctx context.Context) error {
+			for _, group := range []string{"jars.jars", "pots.pots"} {
+				if members, err := log.CountMembers(ctx, group); members != want || err != nil {
+					return errors.Join(err, fmt.Errorf("%s has %d members, want %d", group, members, want))
+				}
+			}
+			return nil
+		})
+	}
+	awaitMembers(1)
+	wantRunOf(t, newPantry(), reset+"/other --yes", 1, "is running on this log")
 	p.stop()
+	awaitMembers(0)
 	if status, out := runProgram(t.Context(), newPantry(), strings.Fields(reset)...); status != 2 || !strings.Contains(out, "would delete topic jars\n") {
 		t.Errorf("without --yes, the status is %d: %s", status, out)
 	}

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -43,10 +44,18 @@ type extension struct {
 	wrap         web.Guard            // nil for a route
 }
 
+// pathSegment leaves out the syntax of other routers, such as :id, * and {path...}, which would never match as intended.
+var pathSegment = regexp.MustCompile(`^([^:*~{}][^{}]*)?\{[\pL\d_-]+\}$|^([^:*{}][^{}]*)?$`)
+
 func newExtension(pattern string, public bool, handle func(*Request) error) *extension {
 	words := strings.Fields(pattern)
 	if len(words) != 2 || words[0] != strings.ToUpper(words[0]) || words[1][0] != '/' || handle == nil {
 		mistake(`route %q needs a handler, and a pattern such as "GET /owners/{name}"`, pattern)
+	}
+	for segment := range strings.SplitSeq(words[1], "/") {
+		if !pathSegment.MatchString(segment) {
+			mistake("route %q cannot have %s: write a variable as {name}, which matches one segment", pattern, segment)
+		}
 	}
 	return &extension{method: words[0], path: "/" + strings.Trim(words[1], "/"), public: public, handle: handle}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/web"
 )
@@ -60,7 +61,7 @@ func (o *router) mount(host Host, own extensions) {
 		}
 		permissions[e.route()] = e.permission()
 		all = append(all, route{method: e.method, path: e.path, handler: func(r *web.Request) error {
-			request := &Request{Request: r, components: o.components}
+			request := &Request{Request: r, components: o.components, written: client.Offsets{}}
 			if !e.public {
 				request.check = check
 			}

@@ -1,13 +1,16 @@
 package framework
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -20,6 +23,7 @@ type Request struct {
 
 	components map[string]*routes
 	check      gatekeeper.Check // nil if the caller needs no permissions
+	written    client.Offsets   // covers the commands that the handler has sent
 }
 
 // use returns a component's routes if the caller has the permission for them.
@@ -48,12 +52,12 @@ func (r *Request) Command(entity, stream, command, key string, body any) (Comman
 	if err != nil {
 		return CommandResponse{}, err
 	}
-	return a.command(r.Request, command, stream, key, data)
+	return a.command(r.Request, command, stream, key, data, r.written)
 }
 
 // Read calls visit with the state of a component, as for ReadModel.List. It first waits for the
-// request's Consistency-Token if the component folds the token's topic. visit must be quick, and must
-// not use the Request for another read or a command.
+// request's Consistency-Token and its own commands, if the component folds their topics. visit must be quick,
+// and must not use the Request for another read or a command.
 func (r *Request) Read(component string, visit func(tx *state.Tx) error) error {
 	return r.ReadStream(component, "", visit)
 }
@@ -68,7 +72,13 @@ func (r *Request) ReadStream(component, stream string, visit func(tx *state.Tx) 
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(target, func(topic string, _ []int64) bool { return !slices.Contains(a.definition.foldedTopics(), topic) })
+	isUnrelated := func(topic string, _ []int64) bool { return !slices.Contains(a.definition.foldedTopics(), topic) }
+	maps.DeleteFunc(target, isUnrelated)
+	if err := a.checkToken(r.Request, target); err != nil {
+		return err
+	}
+	maps.Copy(target, progress.Max(r.written, target))
+	maps.DeleteFunc(target, isUnrelated)
 	return a.readAt(r.Request, stream, target, visit)
 }
 
@@ -83,6 +93,9 @@ func Get[S any](r *Request, component, id string) (s S, err error) {
 		}
 		return err
 	})
+	if errors.Is(err, errDivided) { // The id is empty, which stands for all streams in ReadStream.
+		return s, a.notFoundProblem(id)
+	}
 	if err == nil && a.definition.keys != nil {
 		err = a.open(r.Request, &s)
 	}

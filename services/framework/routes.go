@@ -116,7 +116,7 @@ type CommandResponse struct {
 }
 
 func (a *routes) post(r *web.Request, name string) error {
-	response, err := a.command(r, name, r.Name("id"), r.Header("Idempotency-Key"), r.Body())
+	response, err := a.command(r, name, r.Name("id"), r.Header("Idempotency-Key"), r.Body(), nil)
 	if err != nil {
 		return err
 	}
@@ -124,8 +124,8 @@ func (a *routes) post(r *web.Request, name string) error {
 }
 
 // command runs a command. The response's Consistency-Token covers the state that the command has
-// written, or on which it was refused.
-func (a *routes) command(r *web.Request, name, stream, key string, body []byte) (response CommandResponse, err error) {
+// written, or on which it was refused. The token's offsets are also put into written, unless that is nil.
+func (a *routes) command(r *web.Request, name, stream, key string, body []byte, written client.Offsets) (response CommandResponse, err error) {
 	if key == "" {
 		return response, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
 	}
@@ -145,6 +145,9 @@ func (a *routes) command(r *web.Request, name, stream, key string, body []byte) 
 			topic := a.definition.Topic
 			if offsets := reached[topic]; len(offsets) > 0 {
 				r.SetHeader("Consistency-Token", a.service.MarkToken(client.Offsets{topic: offsets}.String()))
+				if written != nil {
+					written[topic] = slices.Clone(offsets)
+				}
 			}
 			return nil
 		})
@@ -202,7 +205,11 @@ func (a *routes) state(r *web.Request, tx *state.Tx, stream string) (any, error)
 	if slices.ContainsFunc(topics, func(topic string) bool { return IsErased(tx, topic, stream) }) {
 		return nil, web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
 	}
-	return nil, web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+	return nil, a.notFoundProblem(stream)
+}
+
+func (a *routes) notFoundProblem(stream string) error {
+	return web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
 }
 
 func newParkedProblem(advice string) error {
@@ -234,6 +241,9 @@ func (a *routes) read(r *web.Request, stream string, query func(*state.Tx) (any,
 				"read without it until the change appears", topic, a.definition.Name, strings.Join(folded, ", "))
 		}
 	}
+	if err := a.checkToken(r, target); err != nil {
+		return err
+	}
 	var value any
 	err = a.readAt(r, stream, target, func(tx *state.Tx) (err error) {
 		value, err = query(tx)
@@ -248,14 +258,14 @@ func (a *routes) read(r *web.Request, stream string, query func(*state.Tx) (any,
 	return r.JSON(http.StatusOK, fastjson.Addressable(value))
 }
 
-// readAt calls visit once the state has reached the offsets of the request's Consistency-Token. stream is the only
-// one that visit looks at, or "".
+func (a *routes) checkToken(r *web.Request, offsets client.Offsets) error {
+	return a.service.CheckToken(r.Context(), r.Header("Consistency-Token"), offsets)
+}
+
+// readAt calls visit once the state has reached target. stream is the only one that visit looks at, or "".
 func (a *routes) readAt(r *web.Request, stream string, target client.Offsets, visit func(*state.Tx) error) error {
 	if !a.service.hasCaughtUp() {
 		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
-	}
-	if err := a.service.CheckToken(r.Context(), r.Header("Consistency-Token"), target); err != nil {
-		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()
