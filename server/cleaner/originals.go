@@ -19,13 +19,18 @@ func (c *Cleaner) keepsOriginals(segment int64, shards []Shard, rows map[record.
 	for _, s := range shards {
 		for _, p := range rows[s.ID()] {
 			topic, _ := view.Partition(p.Partition)
-			start, _, _, err := s.LastLogStart(p.Partition)
+			start, rewritten, _, err := s.LastLogStart(p.Partition)
 			if err != nil || start >= p.NextOffset || topic == nil || !isGathered(&topic.Options) {
 				continue
 			}
-			bytes += p.Bytes
+			if !rewritten { // The segment is live, which the caller finds out without a lookup for each partition.
+				return false
+			}
+			if bytes += p.Bytes; hasNewCopies {
+				continue
+			}
 			runs, _ := c.config.Index.Runs(p.Partition, p.NextOffset-1, 1, nil) // The check for live records meets any error again.
-			hasNewCopies = hasNewCopies || len(runs) > 0 && MayBeJoined(&runs[0]) && log.SegmentOf(runs[0].Position) >= active-1
+			hasNewCopies = len(runs) > 0 && MayBeJoined(&runs[0]) && log.SegmentOf(runs[0].Position) >= active-1
 		}
 	}
 	return hasNewCopies && bytes > c.config.Log.SegmentBytes()/minGain
