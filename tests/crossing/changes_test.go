@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
@@ -86,6 +89,30 @@ func (s *story) tier() {
 	testtier.Drain(s.t, admin, "events")
 	s.check(s.commit()) // Its records stay local until then.
 	testtier.Drain(s.t, admin, "ordinary")
+}
+
+// gather puts a busy topic between the small batches, and follows them with a large one, after which
+// the leader does not wait for more.
+func (s *story) gather() {
+	s.check(s.commit()) // Gathering stops at an open transaction.
+	s.run("topic", "create", "busy", "-p", "1")
+	c := s.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer c.Close()
+	large := strconv.Quote(strings.Repeat("x", 64<<10))
+	s.check(c.ProduceSync(s.t.Context(), &kgo.Record{Topic: "busy", Value: []byte(large)}).FirstErr())
+	for _, value := range []string{"{}", large} {
+		s.check(c.ProduceSync(s.t.Context(), s.ordinary.record("c", "other", value), s.events.record("c", "other", value)).FirstErr())
+	}
+	const small = 2*10 + 4 // Each topic has ten small batches, and the transactions have added four.
+	s.cluster.Eventually("gathering", func(ctx context.Context) error {
+		text, err := testcluster.Get(ctx, client.Security{}, s.cluster.HTTP(1)+"/metrics")
+		_, value, _ := strings.Cut(string(text), "\nstela_gathered_runs_total ")
+		var runs int
+		if _, missing := fmt.Sscan(value, &runs); runs < small {
+			return errors.Join(fmt.Errorf("%d batches are gathered, want %d", runs, small), err, missing)
+		}
+		return nil
+	})
 }
 
 func (s *story) loseDisk() (data string) {

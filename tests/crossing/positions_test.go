@@ -49,7 +49,7 @@ func newGroup(p *topic) holder {
 
 // openTransaction aborts one transaction, and leaves another open.
 func (s *story) openTransaction() {
-	ctx, c := s.t.Context(), s.kafka(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+	ctx, c := s.t.Context(), s.ordinary.producer(kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 	s.t.Cleanup(c.Close)
 	begin := func(key string) {
 		s.check(errors.Join(c.BeginTransaction(), c.ProduceSync(ctx, s.ordinary.record(key, "other", "{}")).FirstErr()))
@@ -199,7 +199,7 @@ func newVersion(p *topic) holder {
 	const path = "/streams/" + versionedKey
 	tag := `"1"`
 	write := func(ctx context.Context) error {
-		c := p.kafka()
+		c := p.producer()
 		defer c.Close()
 		return c.ProduceSync(ctx, p.record(versionedKey, "other", "{}")).FirstErr()
 	}

@@ -2,14 +2,19 @@ package crossing
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
@@ -40,6 +45,9 @@ type written struct {
 
 func entity(name, input string) framework.Component {
 	c := framework.NewEntity[written](name)
+	if strings.HasPrefix(name, "divided") {
+		c.Divide()
+	}
 	framework.Event(c, "seen", func(s *written, e written) { s.Text += e.Text })
 	framework.On(c, input, "written", func(string, written) string { return "all" },
 		func(d *framework.Decider, _, e written) error { return d.Append(e) })
@@ -61,57 +69,117 @@ func readModel(name, input, database string) framework.Component {
 
 func startDatabase(t *testing.T) string { return testpostgres.Start(t, "max_connections=300").URL }
 
-func newService(p *topic) holder   { return p.program("service", "") }
-func newReadModel(p *topic) holder { return p.program("model", p.database) }
+func newService(p *topic) holder   { return p.program("service", "", 1) }
+func newReadModel(p *topic) holder { return p.program("model", p.database, 1) }
 
-// program runs a service until it has the newest records. If the service exits instead, the holder
-// discards its state, as the manual says, and runs it again.
-func (p *topic) program(kind, database string) holder {
-	name, address := kind+p.story.name+p.name, testport.Address(p.t)
-	config := process.Config{
-		Args: []string{"--brokers", p.cluster.Kafka(1), "--http", p.cluster.HTTP(1), "--listen", address},
-		Env:  append(process.Environment(), "CROSSING_NAME="+name, "CROSSING_INPUT="+p.name, "CROSSING_DATABASE="+database),
-	}
-	if database == "" {
-		config.Args = append(config.Args, "--data", p.path(name))
+// newDivided runs an owner, a standby, and an instance that has to replay the stream.
+func newDivided(p *topic) holder { return p.program("divided", "", 3) }
+
+// program runs a service until each instance has the newest records. If one exits instead, the holder
+// discards the states, as the manual says, and runs it again.
+func (p *topic) program(kind, database string, count int) holder {
+	name := kind + p.story.name + p.name
+	instances := make([]*instance, count)
+	for i := range instances {
+		address := testport.Address(p.t)
+		config := process.Config{
+			Args: []string{"--brokers", p.cluster.Kafka(1), "--http", p.cluster.HTTP(1), "--listen", address},
+			Env:  append(process.Environment(), "CROSSING_NAME="+name, "CROSSING_INPUT="+p.name, "CROSSING_DATABASE="+database),
+		}
+		if database == "" {
+			config.Args = append(config.Args, "--data", filepath.Join(p.path(name), strconv.Itoa(i)))
+		}
+		instances[i] = &instance{config: config, address: address, name: name}
 	}
 	return reader(func(ctx context.Context, newest string) (string, error) {
-		got, err := runService(ctx, config, address+"/"+name+"/all", newest)
+		got, err := runService(ctx, instances, newest)
 		if got != "exits" || err != nil {
 			return got, err
 		}
 		err = errors.Join(os.RemoveAll(p.path(name)), dropSchema(ctx, p.database, name+"_v1"))
-		rebuilt, failure := runService(ctx, config, address+"/"+name+"/all", newest)
+		rebuilt, failure := runService(ctx, instances, newest)
 		return got + ", then " + rebuilt, errors.Join(err, failure)
 	})
 }
 
-func runService(ctx context.Context, config process.Config, resource, newest string) (got string, err error) {
-	output := new(testcluster.Output)
-	config.Output = output
-	service, err := process.Start(config)
-	if err != nil {
-		return "", err
-	}
-	defer service.Kill()
-	err = testcluster.Poll(ctx, func(ctx context.Context) error {
-		body, err := testcluster.Get(ctx, client.Security{}, resource)
-		if got = digitsIn(body); service.Running() && !strings.HasSuffix(got, newest) {
-			return errors.Join(fmt.Errorf("the service has logged: %s", output.Tail(3)), err)
+type instance struct {
+	*process.Process
+
+	config        process.Config
+	name, address string
+	output        *testcluster.Output
+}
+
+func runService(ctx context.Context, instances []*instance, newest string) (got string, err error) {
+	for _, in := range instances {
+		in.output = new(testcluster.Output)
+		in.config.Output = in.output
+		if in.Process, err = process.Start(in.config); err != nil {
+			return "", err
 		}
-		return nil
+		defer in.Kill() //nolint:gocritic,revive // All instances run until the end.
+	}
+	exited := -1
+	err = testcluster.Poll(ctx, func(ctx context.Context) (err error) {
+		got, err = commonState(ctx, instances, newest)
+		if exited = slices.IndexFunc(instances, func(in *instance) bool { return !in.Running() }); exited >= 0 {
+			return nil
+		}
+		return err
 	})
-	if !service.Running() {
-		if service.Err() == nil || !strings.Contains(output.Tail(2), "delete ") {
-			err = fmt.Errorf("it names no next step: %s", output.Tail(2))
+	if exited >= 0 {
+		if in := instances[exited]; in.Err() == nil || !strings.Contains(in.output.Tail(2), "delete ") {
+			err = fmt.Errorf("it names no next step: %s", in.output.Tail(2))
 		}
 		return "exits", err
 	}
-	err = errors.Join(err, service.Stop(ctx))
-	if skippedInputs.MatchString(output.String()) {
+	var stops errgroup.Group // If they stopped one by one, the last would load all partitions.
+	for _, in := range instances {
+		stops.Go(func() error { return in.Stop(ctx) })
+	}
+	err = errors.Join(err, stops.Wait())
+	if slices.ContainsFunc(instances, func(in *instance) bool { return skippedInputs.MatchString(in.output.String()) }) {
 		got += " with a warning"
 	}
 	return got, err
+}
+
+// commonState returns an error until the instances have divided their partitions, agree, and have the newest records.
+func commonState(ctx context.Context, instances []*instance, newest string) (got string, err error) {
+	if len(instances) > 1 {
+		if err := checkDivision(ctx, instances); err != nil {
+			return "", err
+		}
+	}
+	for i, in := range instances {
+		body, err := testcluster.Get(ctx, client.Security{}, in.address+"/"+in.name+"/all")
+		if i > 0 && digitsIn(body) != got {
+			return got, errors.Join(fmt.Errorf("another instance has %q", digitsIn(body)), err)
+		}
+		if got = digitsIn(body); !strings.HasSuffix(got, newest) {
+			return got, errors.Join(fmt.Errorf("the service has logged: %s", in.output.Tail(3)), err)
+		}
+	}
+	return got, nil
+}
+
+func checkDivision(ctx context.Context, instances []*instance) error {
+	var owned, held int
+	for _, in := range instances {
+		var status framework.Status
+		body, err := testcluster.Get(ctx, client.Security{}, in.address+"/ops/status")
+		if err := errors.Join(err, json.Unmarshal(body, &status)); err != nil {
+			return err
+		}
+		if strings.Contains(status.Detail, "holds all partitions until all nodes are upgraded") {
+			return nil
+		}
+		owned, held = owned+status.OwnedPartitions, held+status.HeldPartitions
+	}
+	if owned == 0 || held != 2*owned {
+		return fmt.Errorf("the instances own %d partitions and hold %d", owned, held)
+	}
+	return nil
 }
 
 var skippedInputs = regexp.MustCompile(`WARN.*(created again|retention|expired|no longer)`)

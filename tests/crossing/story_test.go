@@ -36,6 +36,7 @@ type story struct {
 	t                *testing.T
 	name, database   string
 	cluster          *testcluster.Cluster
+	target           *testcluster.Cluster // of the holder that runs a link
 	ordinary, events *topic
 	backedUp         []time.Time // after each reading
 	// commit ends the transaction that is open during the change.
@@ -46,6 +47,7 @@ type topic struct {
 	*story
 
 	name    string
+	source  *testcluster.Cluster // where its producers write; another cluster while it is linked
 	holders []holder
 }
 
@@ -62,8 +64,16 @@ func newStory(t *testing.T, name, database string) *story {
 		c.Flags = append(c.Flags, "--tier", s.path("tier"))
 	}
 	c.StartAll()
-	s.ordinary, s.events = &topic{story: s, name: "ordinary"}, &topic{story: s, name: "events"}
+	s.target = s.startOtherCluster()
+	s.ordinary, s.events = &topic{story: s, name: "ordinary", source: c}, &topic{story: s, name: "events", source: c}
+	if name == "promotion" {
+		s.ordinary.source = s.startOtherCluster()
+	}
 	s.createTopics()
+	if name == "promotion" {
+		testcluster.Run(t, linkConfig("ordinary", s.ordinary.source, c))
+		s.ordinary.awaitCopy("")
+	}
 	for _, p := range s.topics() {
 		for _, h := range holders {
 			p.holders = append(p.holders, h.attach(p))
@@ -77,7 +87,8 @@ func (s *story) topics() []*topic { return []*topic{s.ordinary, s.events} }
 func (s *story) path(name string) string { return filepath.Join(s.cluster.Dir, name) }
 
 func (s *story) createTopics() {
-	s.run("topic", "create", "ordinary", "-p", "1", "-c", "retention.ms=-1")
+	_, err := s.stelaAt(s.ordinary.source, "topic", "create", "ordinary", "-p", "1", "-c", "retention.ms=-1")
+	s.check(err)
 	s.run("topic", "create", "events", "-p", "1", "-c", "eventstore.enable=true")
 }
 
@@ -116,10 +127,11 @@ func (s *story) tell(change func(*story)) (ordinary, events []string) {
 }
 
 // eachHolder visits the holders concurrently. Two of them change the topic, and therefore come last: a
-// redrive may append copies, and an append converts an ordinary topic.
+// redrive may append copies, and an append converts an ordinary topic. The link comes first, because it
+// accepts the loss of records that all groups have passed.
 func (s *story) eachHolder(visit func(context.Context, *topic, int) error) {
-	turns := map[string]int{"dead letters": 1, "version": 2}
-	for turn := range 3 {
+	turns := map[string]int{"link": -1, "dead letters": 1, "version": 2}
+	for turn := -1; turn <= 2; turn++ {
 		var visits sync.WaitGroup
 		for _, p := range s.topics() {
 			for i, h := range holders {
@@ -148,11 +160,10 @@ func (s *story) backUp() {
 
 // write puts the last record into the last partition, and the others into the first.
 func (s *story) write(digits string) {
-	kafka := s.kafka(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	defer kafka.Close()
-	topics, err := kadm.NewClient(kafka).ListTopics(s.t.Context())
-	s.check(err)
 	for _, p := range s.topics() {
+		kafka := p.producer(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		topics, err := kadm.NewClient(kafka).ListTopics(s.t.Context())
+		s.check(err)
 		for _, digit := range digits {
 			r := p.record(string(keys[digit-'0']), "written", fmt.Sprintf(`{"text":"record-%c"}`, digit))
 			if digit == '9' {
@@ -160,6 +171,8 @@ func (s *story) write(digits string) {
 			}
 			s.check(kafka.ProduceSync(s.t.Context(), r).FirstErr())
 		}
+		kafka.Close()
+		p.awaitCopy(digits)
 	}
 }
 
@@ -191,8 +204,10 @@ func (s *story) check(err error) {
 	}
 }
 
-func (s *story) kafka(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(s.cluster.Kafka(1)), kgo.MetadataMinAge(100*time.Millisecond))...)
+func (s *story) kafka(options ...kgo.Opt) *kgo.Client { return s.kafkaAt(s.cluster, options...) }
+
+func (s *story) kafkaAt(cluster *testcluster.Cluster, options ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(cluster.Kafka(1)), kgo.MetadataMinAge(100*time.Millisecond))...)
 	s.check(err)
 	return c
 }
@@ -204,11 +219,13 @@ func (s *story) client() *client.Client {
 	return c
 }
 
-func (s *story) stela(args ...string) (string, error) {
+func (s *story) stela(args ...string) (string, error) { return s.stelaAt(s.cluster, args...) }
+
+func (s *story) stelaAt(cluster *testcluster.Cluster, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), testcluster.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, testprogram.Path("stela"), args...)
-	cmd.Env = append(os.Environ(), "STELA_BROKERS="+s.cluster.Kafka(1), "STELA_HTTP="+s.cluster.HTTP(1))
+	cmd.Env = append(os.Environ(), "STELA_BROKERS="+cluster.Kafka(1), "STELA_HTTP="+cluster.HTTP(1))
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%s: %w: %s", args[:2], err, exit.Stderr)

@@ -22,8 +22,10 @@ var holders = []struct {
 	{"cursor", newCursor, "456789", "456789"},
 	{"version", newVersion, "refused", "appended"},
 	{"service", newService, "0123456789", "0123456789"},
+	{"divided", newDivided, "0123456789", "0123456789"},
 	{"postgres", newReadModel, "0123456789", "0123456789"},
 	{"export", newExport, "0123456789", "0123456789"},
+	{"link", newLink, "0123456789", "refused"},
 	{"backup", newBackup, "0123", "0123"},
 }
 
@@ -37,25 +39,28 @@ var (
 	removed = outcomes{
 		"group": "789", "transaction": "committed", "queue": "789, with losses counted", "cursor": "789", "version": "appended",
 		"service": "exits, then 0123789 with a warning", "postgres": "exits, then exits", "export": "0123789 with --append",
+		"divided": "exits, then 0123789 with a warning", "link": "stops, then 789",
 	}
 	compacted = outcomes{
 		"group": "56789", "queue": "56789, with losses counted", "cursor": "56789",
 		"service": "012356789", "postgres": "012356789", "export": "012356789 with --append",
+		"divided": "012356789", "link": "stops, then 56789",
 	}
 	erased = outcomes{
 		"group": "6789", "queue": "6789", "dead letters": "3", "cursor": "6789", "version": "conflict",
-		"service": "01236789", "postgres": "136789", "export": "136789", "backup": "13",
+		"service": "01236789", "divided": "01236789", "postgres": "136789", "export": "136789", "backup": "13",
 	}
 	recreated = outcomes{
 		"group": "789", "queue": "unknown queue", "dead letters": "2 postponed", "cursor": "status 400", "version": "conflict",
 		"service": "0123789 with a warning", "postgres": "exits, then 789", "export": "0123789 with --append",
+		"divided": "0123789 with a warning",
 	}
 	rewound = outcomes{
 		"group": "789", "queue": "789", "dead letters": "0", "cursor": "status 410", "version": "conflict",
-		"service": "exits, then 01789", "postgres": "exits, then 01789", "export": "01789",
+		"service": "exits, then 01789", "divided": "exits, then 01789", "postgres": "exits, then 01789", "export": "01789",
 	}
 	// An ordinary topic has no entity tags, and a plain number does not identify its history.
-	rewoundOrdinary = rewound.and(outcomes{"transaction": "failed", "version": "appended"})
+	rewoundOrdinary = rewound.and(outcomes{"transaction": "failed", "version": "appended", "link": "stops, then 01789"})
 )
 
 // changes lists the outcomes that differ from those. A change checks by itself that the event store
@@ -69,10 +74,12 @@ var changes = []struct {
 	{"compaction", (*story).compact, compacted, nil},
 	{"trim", (*story).trim, removed, nil},
 	{"erasure", (*story).erase, nil, erased},
-	{"recreation", (*story).recreate, recreated.and(outcomes{"dead letters": "03", "transaction": "committed", "version": "appended"}), recreated},
+	{"recreation", (*story).recreate, recreated.and(outcomes{"dead letters": "03", "transaction": "committed", "version": "appended", "link": "stops, then 789"}), recreated},
 	{"partitions", (*story).addPartition, nil, nil},
-	{"conversion", (*story).convert, outcomes{"version": "appended", "export": "refused"}, nil},
+	{"conversion", (*story).convert, outcomes{"version": "appended", "export": "refused", "link": "refused"}, nil},
 	{"tiering", (*story).tier, nil, nil},
+	{"gathering", (*story).gather, nil, nil},
+	{"promotion", (*story).promote, outcomes{"version": "appended", "queue": "456789, with losses counted"}, nil},
 	{"restore", (*story).restore, rewoundOrdinary, rewound},
 	{"loss", (*story).acceptLoss, rewoundOrdinary, rewound},
 	{"nodes", (*story).replaceNode, nil, nil},
