@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 )
@@ -18,6 +19,8 @@ import (
 const (
 	accounts       = 20
 	openingBalance = 1_000_000_000
+	// With fewer instances, each would hold all partitions of the divided entities.
+	bankInstances = 3
 )
 
 type bank struct {
@@ -32,7 +35,7 @@ func transfer(n int) (from, to, amount int) { return n % accounts, n / 7 % accou
 func (s *site) startBank() workload {
 	b, database := &bank{site: s}, testpostgres.Start(s.t)
 	s.run("go", "-C", repository+"examples", "build", "-o", path("bank"), "./bank")
-	for i := range 2 {
+	for i := range bankInstances {
 		name, address := fmt.Sprint("bank-", i+1), s.address(1)
 		p := s.newProgram(name, path("bank"), s.serviceFlags("--listen", address, "--data", path(name))...)
 		p.Env, p.spared = append(p.Env, smallCaches, "DATABASE_URL="+database.URL), i == 0
@@ -56,7 +59,7 @@ func (b *bank) command(ctx context.Context, resource string, body any) error {
 	turn := b.transfers
 	return testcluster.Poll(ctx, func(ctx context.Context) error {
 		turn++
-		_, err := b.instances[turn%2].Do(ctx, web.Call{Method: http.MethodPost, Path: resource, Headers: map[string]string{"Idempotency-Key": "1"}, Body: body})
+		_, err := b.instances[turn%bankInstances].Do(ctx, web.Call{Method: http.MethodPost, Path: resource, Headers: map[string]string{"Idempotency-Key": "1"}, Body: body})
 		return err
 	})
 }
@@ -86,6 +89,7 @@ func (b *bank) audit() {
 		}
 		return nil
 	})
+	b.eventually("the division", b.checkDivision)
 	for _, instance := range b.instances {
 		for n, change := range changes {
 			b.eventually("the balances", func(ctx context.Context) error { return checkBalance(ctx, instance, n, openingBalance+change) })
@@ -95,6 +99,22 @@ func (b *bank) audit() {
 	if b.logf("bank: %d transfers, %d reversed", b.transfers, reversed); reversed > b.transfers/2 {
 		b.t.Error("most transfers have timed out")
 	}
+}
+
+// checkDivision returns nil if each partition of the accounts has an owner, a standby and no third copy.
+func (b *bank) checkDivision(ctx context.Context) error {
+	var owned, held int
+	for _, instance := range b.instances {
+		var status framework.Status
+		if _, err := instance.Do(ctx, web.Call{Path: "/ops/status?component=accounts", Into: &status}); err != nil {
+			return err
+		}
+		owned, held = owned+status.OwnedPartitions, held+status.HeldPartitions
+	}
+	if owned == 0 || held != 2*owned {
+		return fmt.Errorf("the instances own %d partitions and hold %d", owned, held)
+	}
+	return nil
 }
 
 func checkBalance(ctx context.Context, instance *web.Client, n, want int) (err error) {

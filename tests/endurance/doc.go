@@ -1,4 +1,5 @@
-// Package endurance has the long run of `make endurance`, with logins, backup, tiering, services and workers.
+// Package endurance has the long run of `make endurance`, with logins, backup, tiering, gathering, a link,
+// divided services and workers.
 //
 // Three secured nodes start with the previous release, and are upgraded under load. Then processes are
 // killed, connections are cut and a node is replaced. At the end, all disks and the tier are deleted, and

@@ -40,16 +40,21 @@ func TestEndurance(t *testing.T) {
 		complain("NOT TESTED: the run needs a -length; use `make endurance`")
 	}
 	s := startSite(t)
-	workloads := []workload{s.startShop(), s.startBank(), s.startWorkers(), s.startRecords(), s.startTransactions(), s.startErasures()}
+	move := s.startMigration()
+	workloads := []workload{
+		s.startShop(), s.startBank(), s.startWorkers(), s.startRecords(), s.startTransactions(), s.startErasures(), s.startDiaries(), move.workload(),
+	}
 	s.underLoad(workloads, func() {
 		s.pause(20 * time.Second)
 		s.upgrade()
+		move.startLink()
 		s.injectFaults()
 	})
 	s.verifyTier("tier")
 	s.restore()
 	s.underLoad(workloads, func() { s.pause(20 * time.Second) })
 	s.verifyTier("restored-tier")
+	move.promote()
 	s.checkUsage()
 }
 
