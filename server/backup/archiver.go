@@ -71,6 +71,7 @@ type Archiver struct {
 	nextCheck  time.Time
 	nextSample time.Time // Checks before then only list the objects.
 	finished   bool      // Finish has run, and not out of time.
+	probed     bool      // The directory has accepted a probe.
 }
 
 // A job runs in the background while the archiver adds points.
@@ -116,7 +117,7 @@ func (a *Archiver) Start() {
 	a.running.Go(func() { a.watchLocation(ctx) }) // ends at Close
 	a.warn(&a.status.locationProblem, a.config.Warning)
 	if blob.IsBucket(a.config.Store) {
-		a.update(func(s *status) { s.doubt = "the backup has not accepted an upload from it yet" })
+		a.update(func(s *status) { s.doubt = unprobed })
 		a.running.Go(func() { a.watchBucket(ctx) }) // ends at Close
 	}
 }

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
@@ -16,32 +15,15 @@ const (
 	bucketTimeout = 5 * time.Second
 )
 
-// watchBucket runs on every node. Only one node uploads, so the others would not notice credentials that
-// cannot write until a rolling restart had given them to all nodes.
+// watchBucket runs on every node. It probes the bucket until that succeeds, and keeps checking its settings.
 func (a *Archiver) watchBucket(ctx context.Context) {
 	writable := false
 	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; {
-		if pause, writable = bucketInterval, writable || a.probeBucket(ctx); !writable {
+		if pause, writable = bucketInterval, writable || a.probe(ctx, a.config.Store); !writable {
 			pause = checkInterval
 		}
 		a.inspectBucket(ctx)
 	}
-}
-
-// probeBucket reports whether this node could store an object.
-func (a *Archiver) probeBucket(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
-	defer cancel()
-	key, problem := fmt.Sprint(".probe-", a.config.Node), ""
-	err := a.config.Store.Put(ctx, key, []byte("A node is checking its credentials.\n"))
-	if err == nil {
-		_ = a.config.Store.Delete(ctx, key) // The backup works without deletions, and the expiry reports their failure.
-	} else if blob.IsDenied(err) {
-		problem = "the backup rejects this node's uploads: " + err.Error()
-	}
-	a.warn(&a.status.denial, problem)
-	a.update(func(s *status) { s.doubt = problem })
-	return err == nil
 }
 
 // inspectBucket accepts versioning, with which operators protect their backups on purpose.

@@ -60,6 +60,9 @@ func TestEmptyMountPointGetsNoBackup(t *testing.T) {
 		c.append("s", "1")
 		time.Sleep(lossLimit)
 		c.wantHealth("Node 1 reports that the backup is not shared")
+		if f.restarts {
+			c.wantResponse(http.MethodGet, "/v1/cluster/health", "it has not found the backup")
+		}
 		var age float64
 		_, sample, _ := strings.Cut(c.get("/metrics"), "\nstela_backup_age_seconds ")
 		fmt.Sscan(sample, &age)

@@ -50,7 +50,7 @@ type status struct {
 	mountProblem   string // see mountGuard
 	absentChain    string // see findAbsentUser
 
-	// watchBucket sets these. An unchecked setting is only logged.
+	// watchBucket and the probes set these. An unchecked setting is only logged.
 	doubt, denial, hazard, unchecked string
 
 	// Each of these is "", or a reason why a restore might fail although the uploads work.
@@ -140,6 +140,7 @@ func (a *Archiver) checkMount(ctx context.Context, peers []peerStatus) bool {
 		problem = errUnmounted.Error()
 	}
 	a.warn(&a.status.mountProblem, problem)
+	a.probeDirectory(ctx)
 	return problem == ""
 }
 
@@ -248,7 +249,8 @@ type Stats struct {
 	Problem       string
 	UploadedBytes int64 // by this node, like Failures
 	Failures      int64
-	// Doubt says why this node may have been started with wrong credentials. A rolling restart must not go on meanwhile.
+	// Doubt says why this node may have been started with a wrong location or wrong credentials.
+	// A rolling restart must not go on meanwhile.
 	Doubt string
 }
 
