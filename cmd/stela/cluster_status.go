@@ -8,9 +8,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/localcluster"
@@ -53,31 +56,24 @@ progress of nodes that are joining, draining or leaving.`,
 		Example: "  stela cluster status -b 127.0.0.1:9093 --http 127.0.0.1:9645",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			cl, err := g.connect(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer done()
+			defer cl.Close()
 			// With --brokers alone, the default of --http may be a node of another cluster.
 			askNode := g.httpNamed || !g.brokersNamed
-			return g.clusterStatus(cmd.Context(), adm, askNode)
+			return g.clusterStatus(cmd.Context(), cl, askNode)
 		},
 	}
 }
 
-func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNode bool) error {
-	metadata, err := adm.Metadata(ctx)
+func (g *globalFlags) clusterStatus(ctx context.Context, cl *kgo.Client, askNode bool) error {
+	metadata, err := command.NewAdmin(cl).Metadata(ctx)
 	if err != nil {
 		return fmt.Errorf("ask for the cluster's state: %w", err)
 	}
-	reachable := map[int32]bool{}
-	responses, err := adm.ApiVersions(ctx)
-	if err != nil {
-		return fmt.Errorf("ask the nodes: %w", err)
-	}
-	for _, response := range responses {
-		reachable[response.NodeID] = response.Err == nil
-	}
+	reachable := findReachable(ctx, metadata.Brokers.NodeIDs(), func(node int32) kmsg.Requestor { return cl.Broker(int(node)) })
 	status := summarize(metadata, reachable)
 	if askNode { // the metadata may be old if the node has no leader
 		config, err := g.libraryConfig()
@@ -97,6 +93,27 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 		return command.WithHint(fmt.Errorf("%d of %d partitions have no leader", status.Leaderless, status.Partitions), "start the missing nodes")
 	}
 	return nil
+}
+
+// findReachable asks the nodes in parallel. A hung node accepts connections, so it takes a timeout to tell.
+func findReachable(ctx context.Context, nodes []int32, broker func(int32) kmsg.Requestor) map[int32]bool {
+	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	defer cancel()
+	reachable := map[int32]bool{}
+	var mu sync.Mutex // guards reachable
+	var calls sync.WaitGroup
+	for _, node := range nodes {
+		calls.Go(func() {
+			request := kmsg.NewPtrMetadataRequest()
+			request.Topics = []kmsg.MetadataRequestTopic{} // A nil list would ask for all topics.
+			_, err := broker(node).Request(ctx, request)
+			mu.Lock()
+			defer mu.Unlock()
+			reachable[node] = err == nil
+		})
+	}
+	calls.Wait()
+	return reachable
 }
 
 // addRoles adds the progress of nodes that are joining, draining or leaving. Only the HTTP API knows it,
