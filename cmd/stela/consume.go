@@ -69,7 +69,7 @@ Format: ` + formatHelp + `.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.format, "format", "f", `%v\n`, "output format for each record")
+	flags.StringVarP(&c.format, "format", "f", defaultFormat, "output format for each record")
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "start at the first record")
 	flags.StringVar(&c.offset, "offset", "", "start at this `offset` in every partition: start, end, a number, or -N for N before the end")
@@ -152,7 +152,7 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 	if !c.exit && c.group == "" && len(c.partitions) == 0 {
 		watching, stop := context.WithCancel(ctx)
 		defer stop()
-		go c.followNewPartitions(watching, adm, cl, len(spans))
+		go c.followNewPartitions(watching, adm, cl, len(spans)) // ends when read returns
 	}
 	if c.tail > 0 {
 		if err := c.printTail(ctx, cl, first, spans); err != nil || c.exit || c.isDone() {

@@ -74,6 +74,10 @@ func testConsumeExplainsAnIgnoredStart(t *testing.T, s *shell) {
 
 func testOtherFormatsAreExplained(t *testing.T, s *shell) {
 	s.expect(0, "", "topic create formats")
+	s.expect(0, "", "consume formats --from-beginning --exit -o json -f %k", "--format has no effect")
+	if out := s.expect(0, "", "consume formats --from-beginning --exit -o json"); out != "" {
+		t.Errorf("the output without --format is %q, want no note", out)
+	}
 	s.expect(0, "", "topic export formats "+filepath.Join(t.TempDir(), "a.zst"), "plain JSON Lines")
 	s.expect(1, `{"tstype":"create","payload":"`+"\xff\"}\n", "topic import formats", "'stela consume -o json'")
 }

@@ -61,6 +61,8 @@ func withHint(err error) error {
 		return command.WithHint(err, "stop its members first; 'stela group describe' lists them")
 	case errors.Is(err, os.ErrPermission):
 		return command.WithHint(err, "check the owner and permissions of this path")
+	case command.IsTimeout(err) && errors.Is(err, command.ErrConnect):
+		return command.WithHint(err, "request timed out; check that the node is reachable, and that --brokers has its Kafka port and not its HTTP port")
 	case command.IsTimeout(err):
 		return command.WithHint(err, "request timed out; check 'stela cluster status'")
 	}

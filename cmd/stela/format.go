@@ -14,6 +14,8 @@ import (
 	"github.com/stela-db/stela/internal/commandline"
 )
 
+const defaultFormat = `%v\n`
+
 const formatHelp = `%t topic, %p partition, %o offset, %k key, %v value, %h headers, %T time
 (RFC 3339), %d time (ms), %K and %V lengths, %% a percent sign; \n, \t and \\ too`
 
@@ -183,6 +185,9 @@ func textOrBytes(b []byte) any {
 func (g *globalFlags) recordFormat(text string) (*format, error) {
 	switch g.Output {
 	case "json":
+		if text != defaultFormat { // It is no error, because either setting may come from a config file.
+			fmt.Fprintln(g.Err, noteLine("--format has no effect with --output json; leave out one of them"))
+		}
 		return &format{}, nil
 	case "yaml":
 		return nil, command.Usagef("records are printed with --format or --output json, not as yaml")

@@ -57,7 +57,7 @@ With -o json, each message also has the number of its deliveries.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&c.topic, "topic", "t", "", "the `topic` to receive from, if the queue has several")
-	flags.StringVarP(&c.format, "format", "f", `%v\n`, "output format for each message")
+	flags.StringVarP(&c.format, "format", "f", defaultFormat, "output format for each message")
 	flags.IntVarP(&c.count, "count", "n", 0, "exit after this `number` of messages")
 	flags.BoolVar(&c.exit, "exit", false, "exit when no message has been ready for a second")
 	flags.BoolVar(&c.release, "release", false, "have the messages delivered again, which counts as a failed delivery")

@@ -46,7 +46,7 @@ Format: ` + formatHelp + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.format, "format", "f", `%v\n`, "output format for each record")
+	flags.StringVarP(&c.format, "format", "f", defaultFormat, "output format for each record")
 	flags.StringVar(&c.key, "key", "", "only records with this `key`")
 	flags.StringVar(&c.until, "to", "", "stop at this `cut` from an earlier replay instead of at the end")
 	flags.BoolVar(&c.count, "count", false, "print the number of records instead of the records")

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -19,6 +20,9 @@ const (
 	// ResponseTimeout bounds one request to a cluster.
 	ResponseTimeout = 15 * time.Second
 )
+
+// ErrConnect is wrapped by the error of a connection that no broker has accepted.
+var ErrConnect = errors.New("connect to a broker")
 
 // Connect returns a Kafka client after one of the brokers has responded. The caller closes it.
 func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kgo.Client, error) {
@@ -110,7 +114,7 @@ func ping(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Cl
 		cl.Close()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("connect to a broker at %s: %w", strings.Join(config.Brokers, ","), err)
+		return nil, fmt.Errorf("%w at %s: %w", ErrConnect, strings.Join(config.Brokers, ","), err)
 	}
 	return cl, nil
 }
