@@ -17,7 +17,7 @@ import (
 )
 
 // A Request is what the handler of a Route gets. Its methods fail with the same problems as the
-// components' own routes, so a handler can return their errors as they are.
+// components' own routes, so a handler can return their errors as they are. It is not safe for concurrent use.
 type Request struct {
 	*web.Request
 
