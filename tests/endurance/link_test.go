@@ -45,9 +45,14 @@ func (m *migration) workload() workload {
 	return workload{load: m.every(time.Second, &m.count, m.write), audit: m.audit}
 }
 
-// startLink needs the upgraded cluster.
+// startLink needs the upgraded cluster. It waits for the copy, because a link does not start during an outage.
 func (m *migration) startLink() {
 	m.startClient(m.newProgram("link", testprogram.Path("stela"), m.linkArgs("run")...))
+	c := m.client()
+	m.eventually("the copy", func(ctx context.Context) error {
+		_, err := c.EndOffsets(ctx, linked)
+		return err
+	})
 }
 
 func (m *migration) linkArgs(args ...string) []string {
