@@ -117,7 +117,7 @@ func runService(ctx context.Context, instances []*instance, newest string) (got 
 		if in.Process, err = process.Start(in.config); err != nil {
 			return "", err
 		}
-		defer in.Kill() //nolint:gocritic,revive // All instances run until the end.
+		defer in.Kill() //nolint:gocritic // All instances run until the end.
 	}
 	exited := -1
 	err = testcluster.Poll(ctx, func(ctx context.Context) (err error) {
