@@ -81,11 +81,25 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 			entries = append(entries, track.Entry(c))
 		}
 	}
-	if err := o.saveLocal(t, local); err != nil {
+	if err := o.saveLocal(t, t.withoutExpired(local)); err != nil {
 		return err
 	}
 	o.shared.publishProgress(ctx, entries)
 	return nil
+}
+
+// withoutExpired sets the offsets that retention has overtaken to 0. If a new database took such a
+// checkpoint from another owner, its next term would stop as if it had missed those inputs itself.
+func (t *term) withoutExpired(offsets client.Offsets) client.Offsets {
+	kept := offsets.Clone()
+	for topic, partitions := range kept {
+		for i, offset := range partitions {
+			if offset < t.retained.Offset(topic, int32(i)) {
+				partitions[i] = 0
+			}
+		}
+	}
+	return kept
 }
 
 func (o *ownership) localCheckpoint() (client.Offsets, error) {

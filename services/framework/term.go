@@ -22,6 +22,7 @@ type term struct {
 	checkpoints checkpoints.Tracks // of the owned partitions, as of the term's start
 	inherited   checkpoints.Tracks // the same as the log had them, with the parked inputs that the database has too
 	topicIDs    map[string]string  // nil until the checkpoints are known
+	retained    client.Offsets     // the inputs' first offsets, as of the term's start
 	inputs      *progress.Tracker
 	routesID    string // for its checkpoints
 	moved       movedInputs
@@ -155,7 +156,7 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 	if o.core.hasCopies() { // The instance must see each erasure, also one that other instances have passed.
 		from = progress.Min(from, progress.Max(local, start))
 	}
-	t.inputs = progress.NewTracker(from)
+	t.retained, t.inputs = start, progress.NewTracker(from)
 	return t, err
 }
 
