@@ -69,6 +69,7 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 	for partition := range t.partitions {
 		if !t.owned[partition] {
 			logged, _ := o.shared.logged(t, checkpoints.Track{Partition: partition})
+			logged.Offsets = t.withoutExpired(logged.Offsets)
 			local = progress.Min(local, logged.Resume(nil))
 		}
 	}
@@ -81,7 +82,7 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 			entries = append(entries, track.Entry(c))
 		}
 	}
-	if err := o.saveLocal(t, t.withoutExpired(local)); err != nil {
+	if err := o.saveLocal(t, local); err != nil {
 		return err
 	}
 	o.shared.publishProgress(ctx, entries)
@@ -90,6 +91,7 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 
 // withoutExpired sets the offsets that retention has overtaken to 0. If a new database took such a
 // checkpoint from another owner, its next term would stop as if it had missed those inputs itself.
+// It is not for parked inputs: they can stay for weeks, and a database at 0 does not stop after a loss.
 func (t *term) withoutExpired(offsets client.Offsets) client.Offsets {
 	kept := offsets.Clone()
 	for topic, partitions := range kept {

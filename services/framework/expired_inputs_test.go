@@ -1,0 +1,122 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A till is a service with two partitions that appends one event for each record of the topic "sales".
+// The test assigns the partitions, so a partition's checkpoint stays outdated for as long as it needs.
+type till struct {
+	*house
+	kafka *kgo.Client
+	disk  vfs.FS
+	sent  int64
+}
+
+func withTill(t *testing.T, test func(*till)) {
+	withHouse(t, func(h *house) {
+		kafka, err := kgo.NewClient(kgo.SeedBrokers("n:9092"), kgo.Dialer(h.dial), kgo.DefaultProduceTopic("sales"))
+		h.must(err)
+		defer kafka.Close()
+		h.must(h.log.CreateTopics(h.t.Context(), client.Topic{Name: "sales", Partitions: 1}))
+		test(&till{house: h, kafka: kafka, disk: vfs.NewMem()})
+	})
+}
+
+func (l *till) send(values ...string) {
+	for _, value := range values {
+		l.sent++
+		l.must(l.kafka.ProduceSync(l.t.Context(), kgo.KeyStringRecord(fmt.Sprint(l.sent), value)).FirstErr())
+	}
+}
+
+func (l *till) expireAll() {
+	deleted, err := kadm.NewClient(l.kafka).DeleteRecords(l.t.Context(), kadm.Offsets{"sales": {0: {Topic: "sales", At: l.sent}}})
+	l.must(errors.Join(err, deleted.Error()))
+}
+
+// runTerm runs an instance on a directory for one term, checks the error of its exit, and returns its log.
+func (l *till) runTerm(dir string, want error, assigned ...int32) string {
+	l.t.Helper()
+	c := NewEntity[soldLot]("till")
+	c.SetTopic("till", 2)
+	Event(c, "sold", func(*soldLot, soldLot) {})
+	On(c, "sales", "", nil, func(d *Decider, _, e soldLot) error { return d.Append(e) })
+	var logged strings.Builder
+	ctx := l.t.Context()
+	config := Config{Client: l.log, State: state.Config{FS: l.disk, Dir: dir}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	service := New(c.Definition(), config)
+	l.must(service.admit(ctx))
+	l.must(l.log.CreateTopics(ctx, c.Topics()...))
+	database, err := state.Open(config.State)
+	l.must(err)
+	core := NewCore(service.definition, database)
+	l.must(core.Recover())
+	s := service.newSession(ctx, core)
+	l.must(s.start(s.ctx, dir, nil))
+	end := s.member.startTerm(s.ctx, assigned, 2)
+	time.Sleep(5 * time.Second)
+	end()
+	if err := context.Cause(s.ctx); !errors.Is(err, want) {
+		l.t.Errorf("directory %s with partitions %v: exit with %v, want %v", dir, assigned, err, want)
+	}
+	s.fail(nil)
+	s.writer.queues.close()
+	s.background.close()
+	s.shared.producer.Close()
+	l.must(errors.Join(s.store.close(), database.Close()))
+	return logged.String()
+}
+
+func (l *till) expectMissed(logged string, from, to int) {
+	l.t.Helper()
+	if want := fmt.Sprintf("topic=sales partition=0 from=%d to=%d", from, to); !strings.Contains(logged, want) {
+		l.t.Errorf("the log lacks %q:\n%s", want, logged)
+	}
+}
+
+func TestExpiredInputs(t *testing.T) {
+	for name, test := range map[string]func(*till){
+		"a new directory takes over an expired checkpoint": func(l *till) {
+			l.send("{}")
+			l.runTerm("old", nil, 0, 1)
+			l.send("{}")
+			l.expireAll()
+			l.send("{}", "{}", "{}", "{}")
+			l.runTerm("old", client.ErrOutOfRange, 0, 1)
+			l.expectMissed(l.runTerm("new", nil, 0), 1, 2)
+			l.expectMissed(l.runTerm("new", nil, 0, 1), 1, 2)
+			if end, err := l.log.EndOffsets(l.t.Context(), "till"); err != nil || end.Events() != 5 {
+				l.t.Errorf("%d events for 5 inputs: %v", end.Events(), err)
+			}
+			l.send("{}")
+			l.expireAll()
+			l.runTerm("new", client.ErrOutOfRange, 0, 1)
+		},
+		"another owner's expired parked input hides no loss": func(l *till) {
+			l.send("{}", "not JSON", "{}")
+			l.runTerm("old", nil, 0, 1)
+			l.expireAll()
+			l.runTerm("new", nil, 0)
+			l.runTerm("new", nil, 0)
+			l.send("{}")
+			l.expireAll()
+			l.runTerm("new", client.ErrOutOfRange, 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { withTill(t, test) })
+	}
+}
