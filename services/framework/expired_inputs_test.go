@@ -116,6 +116,19 @@ func TestExpiredInputs(t *testing.T) {
 			l.expireAll()
 			l.runTerm("new", client.ErrOutOfRange, 0)
 		},
+		"the loss of a partition's first inputs is logged": func(l *till) {
+			l.runTerm("old", nil, 0, 1)
+			l.send("{}")
+			l.expireAll()
+			l.expectMissed(l.runTerm("old", nil, 0, 1), 0, 1)
+		},
+		"a new service has missed nothing": func(l *till) {
+			l.send("{}")
+			l.expireAll()
+			if logged := l.runTerm("a", nil, 0) + l.runTerm("b", nil, 1); strings.Contains(logged, "expired") {
+				l.t.Error(logged)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) { withTill(t, test) })
 	}

@@ -152,7 +152,7 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 		return nil, err
 	}
 	start, err := o.topics.awaitStartOffsets(ctx, d.Inputs)
-	o.skipExpired(start, from, reached, local)
+	o.skipExpired(t, start, from, reached, local)
 	if o.core.hasCopies() { // The instance must see each erasure, also one that other instances have passed.
 		from = progress.Min(from, progress.Max(local, start))
 	}
@@ -164,17 +164,28 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 // retained record. If retention has overtaken the database's checkpoint, that stays an error,
 // because inputs were missed. The checkpoints have reached past parked inputs, so the expiry of one
 // of those does not stop the instance that takes over.
-func (o *ownership) skipExpired(start, from, reached, local client.Offsets) {
+func (o *ownership) skipExpired(t *term, start, from, reached, local client.Offsets) {
 	for topic, offsets := range start {
 		for i, first := range offsets {
 			partition := int32(i)
 			isUnread := o.definition.sources[topic] != nil && local.Offset(topic, partition) == 0
 			if at := from.Offset(topic, partition); at < first && (isUnread || reached.Offset(topic, partition) >= first) {
-				if at > 0 {
+				if at > 0 || t.inheritsZero(topic, partition) {
 					o.logger.Warn("inputs expired before they were decided on", "service", o.definition.Name, "topic", topic, "partition", partition, "from", at, "to", first)
 				}
 				from.Set(topic, partition, first)
 			}
 		}
 	}
+}
+
+// inheritsZero reports whether a checkpoint in the log waits for an input partition's first record. A
+// service that is new to the partition also starts at 0, but has missed nothing.
+func (t *term) inheritsZero(topic string, partition int32) bool {
+	for _, c := range t.inherited {
+		if offsets := c.Offsets[topic]; int(partition) < len(offsets) && offsets[partition] == 0 {
+			return true
+		}
+	}
+	return false
 }
