@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -62,9 +63,10 @@ type partitionState struct {
 	loaded             bool
 	row                layout.PartitionRow
 	highWatermark      record.Offset
-	recent             []index.Run    // the newest runs, oldest first
-	size               *partitionSize // nil until somebody asks for it
-	unchanged          record.Offset  // see shard.TakeUnchanged
+	recent             []index.Run      // the newest runs, oldest first
+	size               *partitionSize   // nil until somebody asks for it
+	unchanged          record.Offset    // see shard.TakeUnchanged
+	appended           cleaner.Appended // see shard.TakeAppended
 	waiters            waiterList
 	wakes              uint32                      // counts the calls of partitionTable.wake
 	transactions       *partitionTransactions      // nil: there was none
@@ -130,7 +132,7 @@ func (p *partitionState) readIndex() error {
 func (p *partitionState) invalidate() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.loaded, p.recent, p.size = false, nil, nil
+	p.loaded, p.recent, p.size, p.appended = false, nil, nil, cleaner.Appended{}
 	p.applying = appliedPartition{}
 	p.waiters.completeAll()
 }

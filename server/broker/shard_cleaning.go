@@ -114,6 +114,15 @@ func (s *shard) LastLogStart(partition record.Partition) (record.Offset, bool, r
 	return p.row.LocalStart(), p.row.Rewritten, p.row.LastIndex, nil
 }
 
+// TakeAppended implements cleaner.Shard.
+func (s *shard) TakeAppended(partition record.Partition) (appended cleaner.Appended) {
+	p := s.broker.partitions.get(partition, s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	appended, p.appended = p.appended, cleaner.Appended{}
+	return appended
+}
+
 // AdvanceLogStarts implements cleaner.Shard.
 func (s *shard) AdvanceLogStarts(ctx context.Context, starts []cleaner.LogStart) error {
 	return proposeRemovals(ctx, s, starts, func(commands []byte, start cleaner.LogStart) []byte {

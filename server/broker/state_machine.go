@@ -463,6 +463,7 @@ func (m *shardStateMachine) publish() {
 			p.recent = p.recent[:copy(p.recent, p.recent[recentRuns/2:])]
 		}
 		p.recent = append(p.recent, *run)
+		p.appended.Add(run)
 		p.waiters.onAppend(int64(run.Bytes))
 		p.mu.Unlock()
 	}

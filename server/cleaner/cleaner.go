@@ -77,6 +77,8 @@ type Shard interface {
 	// TakeUnchanged returns an offset below which no run of a partition was replaced since the previous call in this
 	// generation. Only retention may call it.
 	TakeUnchanged(partition record.Partition) record.Offset
+	// TakeAppended returns what was appended to a partition since the previous call. Only gathering may call it.
+	TakeAppended(partition record.Partition) Appended
 	// IsApplying reports whether the newest applied entry lies in a segment.
 	IsApplying(segment int64) bool
 	// Applied returns the newest entry that the index knows.

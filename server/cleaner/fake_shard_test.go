@@ -47,6 +47,7 @@ type fakePartition struct {
 	start, end         record.Offset
 	open               record.Offset // the first offset of an open transaction, or 0
 	unchanged          record.Offset
+	appended           Appended
 	aborted            []Aborted
 	maxTimestamp       int64
 	changedBy          record.Index
@@ -135,6 +136,7 @@ func (s *fakeShard) produce(id record.Partition, batch record.Batch) error {
 			Position: e.Position, Bytes: uint32(len(batch)), MaxTimestamp: p.maxTimestamp,
 		}
 		b.PutRun(s.id, run)
+		p.appended.Add(&run)
 		s.addToSums(b, &run)
 		return nil
 	})
@@ -231,6 +233,11 @@ func (s *fakeShard) Offsets(id record.Partition) (start, end record.Offset, err 
 	err = s.enter("Offsets")
 	p := s.state(id)
 	return p.start, p.end, cmp.Or(err, s.hook(s.after, "Offsets"))
+}
+
+func (s *fakeShard) TakeAppended(id record.Partition) (appended Appended) {
+	s.update(id, func(p *fakePartition) { appended, p.appended = p.appended, Appended{} })
+	return appended
 }
 
 func (s *fakeShard) LastLogStart(id record.Partition) (record.Offset, bool, record.Index, error) {

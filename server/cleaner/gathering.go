@@ -101,11 +101,14 @@ func (c *Compactor) gatherers() (all []*gatherer) {
 
 func (c *Compactor) gatherersOf(topic *meta.Topic, shards map[record.Shard]Shard, writers map[record.Shard]*writer) (all []*gatherer) {
 	var records record.Offset
+	var growth spread
 	for _, info := range topic.Partitions {
 		s, w := shards[info.Shard], writers[info.Shard]
 		if s == nil {
 			continue
 		}
+		appended := s.TakeAppended(info.Partition)
+		growth.include(appended.spread)
 		start, end, err := s.Offsets(info.Partition)
 		if err != nil || start == end { // Retention reports the error.
 			continue
@@ -119,15 +122,18 @@ func (c *Compactor) gatherersOf(topic *meta.Topic, shards map[record.Shard]Shard
 			c.gathering.cursors[info.Partition] = cursor
 		}
 		if cursor.update(end) {
-			p := &gatherer{writer: w, cursor: cursor, topicShare: float64(end - start)}
+			p := &gatherer{writer: w, cursor: cursor, appended: appended, topicShare: float64(end - start)}
 			p.Partition, p.options, p.hasStreams = info.Partition, &topic.Options, topic.Options.EventStore
 			all = append(all, p)
 		}
 	}
+	isDense := growth.bytes >= minDenseBytes && growth.isDense(c.config.Log, 1)
 	for _, p := range all {
-		p.topicShare /= float64(records)
+		if p.topicShare /= float64(records); isDense {
+			p.cursor.passOver(p.appended)
+		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(p *gatherer) bool { return !p.cursor.hasEnoughRecords() })
 }
 
 // copyGroup replaces the first runs of the group, as many as fit into an entry.

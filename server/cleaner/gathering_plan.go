@@ -4,7 +4,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -52,6 +51,7 @@ func lifetimeMs(options *meta.TopicOptions) int64 {
 // at the beginning, and passes over the runs that are large enough.
 type gatherCursor struct {
 	offset   record.Offset // The runs before it stay as they are.
+	settled  record.Offset // The runs before it are not worth copying, unless later ones join them.
 	end      record.Offset // of the partition in the last turn
 	endSince time.Time     // when that end was first seen
 
@@ -65,8 +65,10 @@ func (c *gatherCursor) update(end record.Offset) bool {
 	if end != c.end {
 		c.end, c.endSince, c.dueAt = end, time.Now(), time.Time{}
 	}
-	return end-c.offset >= minGatheredRuns && !time.Now().Before(c.dueAt)
+	return c.hasEnoughRecords() && !time.Now().Before(c.dueAt)
 }
+
+func (c *gatherCursor) hasEnoughRecords() bool { return c.end-c.offset >= minGatheredRuns }
 
 // deadline returns when to stop waiting for the group at the end of the partition to grow.
 func (c *gatherCursor) deadline(group []index.Run) time.Time {
@@ -86,9 +88,10 @@ type gatherer struct {
 	livePartition
 
 	cursor     *gatherCursor
-	topicShare float64 // the partition's share of its topic's records
-	runsLeft   int     // to examine in this turn
-	firstMean  int     // the meanBytes of the first group that is due
+	appended   Appended // since the last turn
+	topicShare float64  // the partition's share of its topic's records
+	runsLeft   int      // to examine in this turn
+	firstMean  int      // the meanBytes of the first group that is due
 
 	group []index.Run // consecutive runs from the cursor on that fit into one entry
 	bytes int         // of group
@@ -121,7 +124,7 @@ func (p *gatherer) findNext() bool {
 		p.cursor.dueAt = p.cursor.deadline(p.group)
 		return !time.Now().Before(p.cursor.dueAt)
 	default:
-		p.cursor.dueAt = time.Now().Add(maxGatherWait)
+		p.cursor.settled, p.cursor.dueAt = p.group[len(p.group)-1].Last+1, time.Now().Add(maxGatherWait)
 	}
 	return false
 }
@@ -176,10 +179,9 @@ func (p *gatherer) isWorthCopying() bool {
 	if last.MaxTimestamp >= 0 && p.config.Clock.Now().UnixMilli()-last.MaxTimestamp > lifetimeMs(p.options)-minGatheredLifeMs {
 		return false
 	}
-	bytes, low, high := int64(0), last.Position, last.Position
+	var runs spread
 	for i := range p.group {
-		run := &p.group[i]
-		bytes, low, high = bytes+log.Footprint(run), min(low, run.Position), max(high, run.Position)
+		runs.include(spreadOf(&p.group[i]))
 	}
-	return float64(bytes)/p.topicShare < log.DenseShare*float64(p.config.Log.Distance(low, high))
+	return !runs.isDense(p.config.Log, p.topicShare)
 }

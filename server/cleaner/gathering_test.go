@@ -106,6 +106,37 @@ func TestGathering(t *testing.T) {
 	})
 }
 
+func TestGatheringPassesOverBusyTopics(t *testing.T) {
+	const batches = minDenseBytes / (8 << 10)
+	for _, earlier := range []int{0, 1, minGatheredRuns} {
+		withGathering(t, "their new runs are not searched", "", func(t *testing.T, n *testNode, p testPartition) {
+			p.writeBatches(earlier, 200)
+			p.wantRunsAfter(gatherTurn, earlier)
+			n.shard.before["LastLogStart"] = func() error {
+				t.Error("the partition was searched")
+				return nil
+			}
+			p.writeBatches(batches, 8<<10)
+			p.wantRunsAfter(gatherTurn, earlier+batches)
+			delete(n.shard.before, "LastLogStart")
+			p.scatter(runsPerEntry + 1)
+			p.wantRunsAfter(gatherTurn, earlier+batches+2)
+		})
+	}
+	withGathering(t, "runs that were waiting are gathered", "", func(_ *testing.T, _ *testNode, p testPartition) {
+		p.scatter(minGatheredRuns)
+		p.wantRunsAfter(gatherTurn, minGatheredRuns)
+		p.writeBatches(batches, 8<<10)
+		p.wantRunsAfter(gatherTurn, 1+batches)
+	})
+	withGathering(t, "runs from before a restart are gathered", "", func(_ *testing.T, _ *testNode, p testPartition) {
+		p.scatter(minGatheredRuns)
+		p.shard.TakeAppended(p.id)
+		p.writeBatches(batches, 8<<10)
+		p.wantRunsAfter(gatherTurn, 1+batches)
+	})
+}
+
 func TestGatheringWaits(t *testing.T) {
 	for name, hinder := range map[string]func(*testNode) (undo func()){
 		"for room": func(n *testNode) func() {
