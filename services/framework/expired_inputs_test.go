@@ -133,3 +133,21 @@ func TestExpiredInputs(t *testing.T) {
 		t.Run(name, func(t *testing.T) { withTill(t, test) })
 	}
 }
+
+// Deleting the directory does not get a service past the removed events of a trusted topic.
+func TestStepAfterRemoval(t *testing.T) {
+	for _, trusted := range [][]string{nil, {"sales"}, {"sales", "returns"}} {
+		c := NewEntity[soldLot]("till")
+		for _, topic := range trusted {
+			c.Trust(topic, "shop")
+		}
+		for _, topic := range []string{"sales", "returns"} {
+			On(c, topic, "sold", nil, func(*Decider, soldLot, soldLot) error { return nil })
+		}
+		d := c.Definition()
+		step := (&topicView{env: &env{definition: &d}}).stepAfterRemoval()
+		if strings.Contains(step, "delete") != (len(trusted) < 2) || strings.Contains(step, "bring them back") != (len(trusted) > 0) {
+			t.Errorf("trusting %v: %s", trusted, step)
+		}
+	}
+}

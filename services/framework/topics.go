@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stela-db/stela/client"
@@ -172,5 +173,14 @@ func (v *topicView) stepAfterRemoval() string {
 	if len(v.definition.Inputs) == 0 {
 		return "a folded topic must keep all its records, so create it again from a backup as docs/troubleshooting.md says, and delete " + v.place
 	}
-	return "to go on without removed inputs, delete " + v.place
+	whole := slices.DeleteFunc(slices.Clone(v.definition.Inputs), func(topic string) bool { return v.definition.sources[topic] != nil })
+	skip := "to go on without removed inputs, delete " + v.place
+	if len(whole) == 0 {
+		return skip
+	}
+	restore := "the service needs all events of " + strings.Join(whole, ", ") + ", so bring them back from a backup"
+	if len(whole) == len(v.definition.Inputs) {
+		return restore
+	}
+	return restore + "; for another topic, " + skip
 }
