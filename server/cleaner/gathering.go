@@ -34,6 +34,9 @@ type gathering struct {
 	cursors    map[record.Partition]*gatherCursor
 	nextTurn   time.Time
 	unfinished bool // the last turn has left work
+	// hasLed says that the last turn has taken the Appended sums. Otherwise they may span days, and an
+	// import's share of them would hide the small runs that have followed it.
+	hasLed bool
 
 	credit   int64     // bytes that may be copied; the last entry can make it negative
 	earnedAt time.Time // when credit was last added to
@@ -93,6 +96,7 @@ func (c *Compactor) gatherers() (all []*gatherer) {
 			all = append(all, c.gatherersOf(topic, shards, writers)...)
 		}
 	}
+	c.gathering.hasLed = len(writers) > 0
 	for _, p := range all {
 		p.runsLeft = max(runsPerTurn/len(all), 2*runsPerLookup)
 	}
@@ -127,7 +131,7 @@ func (c *Compactor) gatherersOf(topic *meta.Topic, shards map[record.Shard]Shard
 			all = append(all, p)
 		}
 	}
-	isDense := growth.bytes >= minDenseBytes && growth.isDense(c.config.Log, 1)
+	isDense := c.gathering.hasLed && growth.bytes >= minDenseBytes && growth.isDense(c.config.Log, 1)
 	for _, p := range all {
 		if p.topicShare /= float64(records); isDense {
 			p.cursor.passOver(p.appended)

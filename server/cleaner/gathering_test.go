@@ -129,7 +129,19 @@ func TestGatheringPassesOverBusyTopics(t *testing.T) {
 		p.writeBatches(batches, 8<<10)
 		p.wantRunsAfter(gatherTurn, 1+batches)
 	})
-	withGathering(t, "runs from before a restart are gathered", "", func(_ *testing.T, _ *testNode, p testPartition) {
+	withGathering(t, "a new leader does not judge its time as a follower as a whole", "", func(_ *testing.T, n *testNode, p testPartition) {
+		p.wantRunsAfter(gatherTurn, 0)
+		for _, s := range n.shards {
+			s.following = true
+		}
+		p.writeBatches(batches, 8<<10)
+		p.wantRunsAfter(gatherTurn, batches)
+		p.scatter(runsPerEntry + 1)
+		n.shard.following = false
+		p.wantRunsAfter(gatherTurn, batches+2)
+	})
+	withGathering(t, "runs from a snapshot are gathered", "", func(_ *testing.T, _ *testNode, p testPartition) {
+		p.wantRunsAfter(gatherTurn, 0)
 		p.scatter(minGatheredRuns)
 		p.shard.TakeAppended(p.id)
 		p.writeBatches(batches, 8<<10)
