@@ -136,7 +136,7 @@ func TestExpiredInputs(t *testing.T) {
 
 // Deleting the directory does not get a service past the removed events of a trusted topic.
 func TestStepAfterRemoval(t *testing.T) {
-	for _, trusted := range [][]string{nil, {"sales"}, {"sales", "returns"}} {
+	for _, trusted := range [][]string{nil, {"sales"}, {"returns", "sales"}} {
 		c := NewEntity[soldLot]("till")
 		for _, topic := range trusted {
 			c.Trust(topic, "shop")
@@ -145,8 +145,8 @@ func TestStepAfterRemoval(t *testing.T) {
 			On(c, topic, "sold", nil, func(*Decider, soldLot, soldLot) error { return nil })
 		}
 		d := c.Definition()
-		step := (&topicView{env: &env{definition: &d}}).stepAfterRemoval()
-		if strings.Contains(step, "delete") != (len(trusted) < 2) || strings.Contains(step, "bring them back") != (len(trusted) > 0) {
+		step := (&topicView{env: &env{definition: &d}}).stepAfterRemoval(client.Offsets{"sales": {1}, "returns": {1}})
+		if strings.Contains(step, "needs all events of "+strings.Join(trusted, ", ")) != (len(trusted) > 0) {
 			t.Errorf("trusting %v: %s", trusted, step)
 		}
 	}

@@ -149,7 +149,7 @@ func (v *topicView) poll(ctx context.Context, from client.Offsets, limit int, vi
 				return err
 			}
 			if errors.Is(err, client.ErrOutOfRange) {
-				return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log; %s: %w", v.definition.Name, v.stepAfterRemoval(), err)
+				return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log; %s: %w", v.definition.Name, v.stepAfterRemoval(from), err)
 			}
 			v.monitor.recordReadError(v.now(), err)
 			v.reportFailure(ctx, err, slices.Concat(v.definition.foldedTopics(), v.definition.Inputs)...)
@@ -169,18 +169,15 @@ func (v *topicView) poll(ctx context.Context, from client.Offsets, limit int, vi
 }
 
 // stepAfterRemoval tells the operator how to go on after retention or a trim has overtaken the service.
-func (v *topicView) stepAfterRemoval() string {
+func (v *topicView) stepAfterRemoval(from client.Offsets) string {
 	if len(v.definition.Inputs) == 0 {
 		return "a folded topic must keep all its records, so create it again from a backup as docs/troubleshooting.md says, and delete " + v.place
 	}
-	whole := slices.DeleteFunc(slices.Clone(v.definition.Inputs), func(topic string) bool { return v.definition.sources[topic] != nil })
-	skip := "to go on without removed inputs, delete " + v.place
+	whole := slices.DeleteFunc(slices.Sorted(maps.Keys(from)), func(topic string) bool {
+		return v.definition.sources[topic] != nil || topic == v.definition.checkpointTopic()
+	})
 	if len(whole) == 0 {
-		return skip
+		return "to go on without removed inputs, delete " + v.place
 	}
-	restore := "the service needs all events of " + strings.Join(whole, ", ") + ", so bring them back from a backup"
-	if len(whole) == len(v.definition.Inputs) {
-		return restore
-	}
-	return restore + "; for another topic, " + skip
+	return "the service needs all events of " + strings.Join(whole, ", ") + ", so restore any that were removed from a backup; otherwise delete " + v.place
 }
