@@ -237,6 +237,7 @@ sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times th
 	@STELA_SIM_TIERED=1 $(MAKE) sim
 	@$(MAKE) sim SEEDS=3000000000 FAULTS=tier-capacity
 	@$(MAKE) sim SEEDS=3000000180 # It found a backup that was dated by a disputed clock.
+	@$(MAKE) sim SEEDS=3000000065 # It removes a chain's head and first point, after which the health must ask the operator.
 
 .PHONY: sim-link
 sim-link: ## simulate migrations with a link, with new seeds for SIMTIME

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,7 @@ func (b *backups) removeObjects(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("open the backup: %w", err)
 	}
-	removed := b.store.removeSome(newest.Chain(), b.careless)
+	removed, looksMoved := b.store.removeSome(newest.Chain(), b.careless, b.run.tiering != nil && b.run.Seed%10 == 5)
 	keys := slices.Sorted(maps.Keys(removed))
 	b.run.Faults[withCarelessStore]++
 	objects := len(b.store.copy().objects)
@@ -49,6 +50,10 @@ func (b *backups) removeObjects(ctx context.Context) error {
 			break
 		}
 		if time.Now().After(deadline) {
+			if looksMoved && strings.Contains(err.Error(), "stela backup forget "+path.Clean(newest.Chain())) {
+				b.run.Faults["chain-looks-moved"]++
+				break // Only the operator knows whether the chain still needs its slices.
+			}
 			return fmt.Errorf("after the removal of %v: %w", keys, err)
 		}
 	}
@@ -59,17 +64,26 @@ func (b *backups) removeObjects(ctx context.Context) error {
 	return nil
 }
 
-// removeSome removes and returns up to three objects of a chain.
-func (s *objectStore) removeSome(chain string, random *rand.Rand) map[string][]byte {
+// removeSome removes and returns up to three objects of a chain, and withStart also its head and its first
+// point. A chain without those two looks as if it had been moved away.
+func (s *objectStore) removeSome(chain string, random *rand.Rand, withStart bool) (removed map[string][]byte, looksMoved bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.objects)), func(key string) bool { return !strings.HasPrefix(key, chain) })
-	removed := map[string][]byte{}
-	for _, i := range random.Perm(len(keys))[:1+random.IntN(3)] {
-		removed[keys[i]] = s.objects[keys[i]]
-		delete(s.objects, keys[i])
+	head := slices.Index(keys, path.Join(chain, "chain"))
+	firstPoint := slices.IndexFunc(keys, func(key string) bool { return path.Dir(key) == path.Join(chain, "points") })
+	chosen := random.Perm(len(keys))[:1+random.IntN(3)]
+	if withStart {
+		chosen = append(chosen, head, firstPoint)
 	}
-	return removed
+	removed = map[string][]byte{}
+	for i, key := range keys {
+		if slices.Contains(chosen, i) {
+			removed[key] = s.objects[key]
+			delete(s.objects, key)
+		}
+	}
+	return removed, slices.Contains(chosen, head) && slices.Contains(chosen, firstPoint)
 }
 
 // putBack adds the objects that the nodes have not written again.
