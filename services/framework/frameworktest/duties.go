@@ -31,9 +31,25 @@ func (s *service) dutyOf(stream string) *duty {
 
 // active returns the duties whose owners have the state to work on them.
 func (w *World) active() []*duty {
-	return slices.DeleteFunc(slices.Clone(w.duties), func(d *duty) bool {
+	active := slices.DeleteFunc(slices.Clone(w.duties), func(d *duty) bool {
 		return d.isDivided() && !slices.Contains(d.owner.holder.Copies().Working, d.index)
 	})
+	for _, d := range active {
+		w.checkLoaded(d)
+	}
+	return active
+}
+
+// checkLoaded fails if an owner would take its calls and timers from an incomplete copy. Decisions
+// do not reveal that, because they replay the streams of such a copy.
+func (w *World) checkLoaded(d *duty) {
+	i, topic := d.owner, d.owner.version.Topic
+	if !d.isDivided() || i.holder.IsWarm(d.index) { // A warm copy catches up before each use.
+		return
+	}
+	if missing := int64(len(w.log[partition{topic, d.index}])) - i.folded.Offset(topic, d.index); missing > 0 {
+		w.fail("%s works on partition %d without its last %d events", i.name, d.index, missing)
+	}
 }
 
 // passTo makes an instance the owner, which continues at the checkpoint.
