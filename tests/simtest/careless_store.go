@@ -45,23 +45,31 @@ func (b *backups) removeObjects(ctx context.Context) error {
 	b.run.logEvent("an operator removes %v, and leaves %d objects", keys, objects)
 	defer b.store.putBack(removed)
 	time.Sleep(lossNoticedWithin + laterPerObject*time.Duration(objects))
-	for deadline := time.Now().Add(replacedWithin); ; time.Sleep(time.Second) {
-		if err = b.run.cluster.NewWorkload(nil, 0).checkHealthy(ctx); err == nil {
-			break
-		}
-		if time.Now().After(deadline) {
-			if looksMoved && strings.Contains(err.Error(), "stela backup forget "+path.Clean(newest.Chain())) {
-				b.run.Faults["chain-looks-moved"]++
-				break // Only the operator knows whether the chain still needs its slices.
-			}
-			return fmt.Errorf("after the removal of %v: %w", keys, err)
-		}
+	err = b.awaitHealth(ctx)
+	// Only the operator knows whether a chain that looks moved still needs its slices.
+	asksOperator := err != nil && looksMoved && strings.Contains(err.Error(), "stela backup forget "+path.Clean(newest.Chain()))
+	if err != nil && !asksOperator {
+		return fmt.Errorf("after the removal of %v: %w", keys, err)
 	}
 	now := sample{at: time.Now(), objects: b.store.copy()}
 	if _, err := now.restore(ctx, b.run.cluster.another(1, "restored")); err != nil {
 		return fmt.Errorf("LOST: the cluster is healthy without %v, and its backup does not restore: %w", keys, err)
 	}
-	return nil
+	if !asksOperator {
+		return nil
+	}
+	b.run.Faults["chain-looks-moved"]++
+	b.store.putBack(maps.Clone(removed))
+	clear(removed)
+	return b.awaitHealth(ctx)
+}
+
+func (b *backups) awaitHealth(ctx context.Context) error {
+	for deadline := time.Now().Add(replacedWithin); ; time.Sleep(time.Second) {
+		if err := b.run.cluster.NewWorkload(nil, 0).checkHealthy(ctx); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
 
 // removeSome removes and returns up to three objects of a chain, and withStart also its head and its first
