@@ -189,13 +189,15 @@ func TestTierDeletesNothingBesideCopy(t *testing.T) {
 		c := newTieredCluster(t, t.TempDir(), sameTier)
 		c.write(100, time.Now().UnixMilli())
 		c.awaitCold()
-		n, before, mark := c.leader("t", 0), c.objects(), filepath.Join(c.dir, "marks/shard-001/other")
-		if err := os.WriteFile(mark, nil, 0o600); err != nil {
+		// Uploads do not wait for the leader's first mark, so the directory of marks may not exist yet.
+		const mark = "marks/shard-001/other"
+		n, before, store := c.leader("t", 0), c.objects(), blob.Directory(c.dir)
+		if err := store.Put(t.Context(), mark, nil); err != nil {
 			t.Fatal(err)
 		}
 		c.awaitProblem("a copy")
 		_, err := n.DeleteRecords(t.Context(), n.partition("t", 0), 99)
-		if err := errors.Join(err, sleep.For(t.Context(), 20*time.Second), os.Remove(mark)); err != nil || !slices.Equal(c.objects(), before) {
+		if err := errors.Join(err, sleep.For(t.Context(), 20*time.Second), store.Delete(t.Context(), mark)); err != nil || !slices.Equal(c.objects(), before) {
 			t.Fatalf("%d of %d objects are left (%v)", len(c.objects()), len(before), err)
 		}
 		c.eventually("the deletion", func() error {
