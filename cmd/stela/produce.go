@@ -18,6 +18,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 type produce struct {
@@ -133,6 +134,9 @@ func (c *produce) run(ctx context.Context) error {
 	defer stop()
 	sending, cancel := command.SendingContext(ctx)
 	defer cancel()
+	if command.IsScreen(c.Err) {
+		go c.reportStalls(reading)
+	}
 	read := c.lines(reading, input, func(number int, text []byte) error {
 		if sending.Err() != nil {
 			return sending.Err()
@@ -179,6 +183,21 @@ func (c *produce) begin(number int, text []byte) {
 	if !c.raw && !c.warned && !utf8.Valid(text) {
 		c.warned = true
 		fmt.Fprintf(c.Err, "warning: line %d is not UTF-8 and is sent unchanged; convert text with iconv, or use --raw for binary data\n", number)
+	}
+}
+
+// reportStalls says once for each stall why the command is silent. It returns when ctx ends.
+func (c *produce) reportStalls(ctx context.Context) {
+	const interval = 2 * time.Second
+	sentBefore, storedBefore, reported := 0, 0, false
+	for sleep.For(ctx, interval) == nil {
+		c.mu.Lock()
+		stalled := sentBefore > storedBefore && c.ledger.stored == storedBefore
+		if stalled && !reported {
+			fmt.Fprintln(c.Err, "waiting: the cluster has not acknowledged the last lines; 'stela cluster health' shows whether nodes are missing")
+		}
+		sentBefore, storedBefore, reported = c.ledger.sent, c.ledger.stored, stalled
+		c.mu.Unlock()
 	}
 }
 
