@@ -253,6 +253,27 @@ func TestDividedInstancesAgreeOnEveryStream(t *testing.T) {
 	})
 }
 
+// A single instance holds all streams, so without an error the mistake would show only after scaling.
+func TestDividedReadOfASecondStreamFails(t *testing.T) {
+	withBank(t, func(b *bank) {
+		c := divided(b.wallets())
+		notes := framework.NewRows[string](c, "notes")
+		i := b.spread(c, 1)[0]
+		for name, find := range map[string]func(*state.Tx, string) bool{
+			"state":   func(tx *state.Tx, stream string) bool { _, found := c.Get(tx, stream); return found },
+			"rows":    func(tx *state.Tx, stream string) bool { _, found := notes.Read(tx, stream, "a"); return found },
+			"erasure": func(tx *state.Tx, stream string) bool { return framework.IsErased(tx, "wallets", stream) },
+		} {
+			for stream, want := range map[string]string{"a": "found: false", "b": `ReadStream for "a" also reads "b"`} {
+				err := i.ReadStream(b.t.Context(), "a", func(tx *state.Tx) error { return fmt.Errorf("found: %t", find(tx, stream)) })
+				if !strings.Contains(fmt.Sprint(err), want) {
+					b.t.Errorf("the %s of %s: got %v, want %s", name, stream, err, want)
+				}
+			}
+		}
+	})
+}
+
 func TestDividedInstanceServesWhileItLoads(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
 		c, release := divided(finishingJobs(0)), make(chan struct{})

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ func (d *Definition) IsDivided() bool { return d.divided }
 var errDivided = errors.New("no instance of a divided entity has all streams: use ReadStream, or a read model")
 
 // ReadStream is Read for a visit that looks only at one stream of an entity. It works on every instance
-// of a divided entity, for which Read, Await and Lookup fail.
+// of a divided entity, for which Read, Await and Lookup fail. There, a visit that reads another stream fails too.
 func (s *Service) ReadStream(ctx context.Context, stream string, visit func(tx *state.Tx) error) error {
 	return s.readStream(ctx, stream, nil, visit)
 }
@@ -49,10 +50,22 @@ func (s *Service) readStream(ctx context.Context, stream string, target client.O
 	}
 	tx := view.state().database.Begin()
 	defer tx.Discard()
-	if err := visit(tx); err != nil {
+	if current.core.definition.divided {
+		tx.Restrict(onlyStream(stream))
+	}
+	err = visit(tx)
+	return cmp.Or(tx.Err(), err) // To visit, a failed read looks like a missing row.
+}
+
+// onlyStream refuses the rows of other streams. Whether they are found would depend on the instance.
+func onlyStream(stream string) func(table string, key []string) error {
+	return func(table string, key []string) error {
+		other, err := streamOfRow(table, key)
+		if err == nil && other != stream {
+			return fmt.Errorf("the visit of ReadStream for %q also reads %q: a divided entity needs one call for each stream", stream, other)
+		}
 		return err
 	}
-	return tx.Err()
 }
 
 // Scratch returns an empty core in memory, into which the records of one stream can be folded. It then decides

@@ -42,6 +42,13 @@ func (t *Tx) scanCompared(space byte) iter.Seq2[[]byte, []byte] {
 // Get returns the row at key. A row that cannot be decoded sets t.Err.
 func (table Table[V]) Get(t *Tx, key ...string) (V, bool) {
 	var row V
+	if t.check != nil {
+		// Without the copy, every caller's key would escape to the heap.
+		if err := t.check(table.name, slices.Clone(key)); err != nil {
+			t.fail(err)
+			return row, false
+		}
+	}
 	found := table.read(t, &row, key)
 	return row, found
 }

@@ -25,6 +25,8 @@ type Tx struct {
 	pooled   bool // writes has never been large; a map does not shrink, and would slow each later user
 	err      error
 
+	check func(table string, key []string) error // see Restrict
+
 	// lastRows is nil except in a lane of a Bulk. There it has the rows of Table.Update as the last
 	// commit has written them, since their streams are likely to go on.
 	lastRows map[string][]byte
@@ -57,6 +59,9 @@ func (t *Tx) Reserve(writes int) {
 		t.writes = make(map[string]write, writes)
 	}
 }
+
+// Restrict makes Table.Get fail for each row that check returns an error for.
+func (t *Tx) Restrict(check func(table string, key []string) error) { t.check = check }
 
 // Err returns the first error of a read or an encoding in this transaction.
 func (t *Tx) Err() error { return t.err }
