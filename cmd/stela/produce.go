@@ -135,7 +135,7 @@ func (c *produce) run(ctx context.Context) error {
 	sending, cancel := command.SendingContext(ctx)
 	defer cancel()
 	if command.IsScreen(c.Err) {
-		go c.reportStalls(reading)
+		go c.reportStalls(reading) // It ends with the deferred stop.
 	}
 	read := c.lines(reading, input, func(number int, text []byte) error {
 		if sending.Err() != nil {
