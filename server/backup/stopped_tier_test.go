@@ -123,6 +123,10 @@ func TestSlicesThatAreLostJustAfterTheirRedaction(t *testing.T) {
 			return slices.DeleteFunc(c.holding(&cold.brokenStore, "", ""), func(key string) bool { return !strings.Contains(key, "/00000000000000000000-") })
 		}
 		before := first()
+		// The erasure wakes the leader and the purger at the same instant. If the upload took no time,
+		// the purger could already find its order, and clear the log before the node stops.
+		slow := func(string, int) (time.Duration, error) { return 5 * time.Millisecond, nil }
+		cold.beforePut.Store(&slow)
 		_, err := c.client.Stream("events", "person").Erase(t.Context(), client.ExpectAny, 1)
 		for c.check(err); slices.Equal(first(), before); {
 			time.Sleep(10 * time.Millisecond)
