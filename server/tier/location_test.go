@@ -105,6 +105,7 @@ func TestOutageMovesNoShard(t *testing.T) {
 		"read-only": func(s *site) { s.denied.Store(http.MethodPut) },
 	}, func(s *site, fail func(*site)) {
 		s.start(3)
+		s.stagger()
 		s.create()
 		s.write()
 		terms := regexp.MustCompile(`"term":\d+`)
@@ -113,6 +114,27 @@ func TestOutageMovesNoShard(t *testing.T) {
 		s.write()
 		if after := terms.FindAllString(s.wantHealth("problem with the tier"), -1); !slices.Equal(before, after) {
 			s.t.Errorf("%v became %v", before, after)
+		}
+	})
+}
+
+func TestWorseningOutageMovesNoShard(t *testing.T) {
+	eachSite(t, map[string]string{"read-only, then gone": http.MethodPut}, func(s *site, denied string) {
+		s.start(3)
+		s.create()
+		s.write()
+		s.denied.Store(denied)
+		s.stagger()
+		terms := regexp.MustCompile(`"term":\d+`)
+		for range 3 { // Each node is once the first to notice.
+			time.Sleep(settled + time.Second/3)
+			before := terms.FindAllString(s.wantHealth("problem with the tier", `"term":`), -1)
+			s.mount("empty", 1, 2, 3)
+			time.Sleep(settled)
+			if after := terms.FindAllString(s.wantHealth("owners/"), -1); !slices.Equal(before, after) {
+				s.t.Fatalf("%v became %v", before, after)
+			}
+			s.mount("share", 1, 2, 3)
 		}
 	})
 }

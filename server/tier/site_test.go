@@ -74,6 +74,17 @@ func (s *site) start(nodes int) {
 	})
 }
 
+// stagger restarts three nodes so that they check the tier at different times, as on real machines.
+// Otherwise the scheduler decides whether one node's second check precedes another's first.
+func (s *site) stagger() {
+	s.StopAll()
+	for node := range 3 {
+		s.Start(node + 1)
+		time.Sleep(time.Second / 3)
+	}
+	s.AwaitReady()
+}
+
 func (s *site) mount(dir string, nodes ...int) {
 	synctest.Wait()
 	for _, node := range nodes {

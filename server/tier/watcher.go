@@ -36,7 +36,7 @@ type watcher struct {
 
 	id        string // the TierID at the last check
 	checkedAt time.Time
-	failures  int // in a row
+	failed    bool // the last check
 
 	// The expensive checks are repeated only if there is a reason. These say which have succeeded since.
 	checkedParents, foundSlices, probed bool
@@ -79,7 +79,7 @@ func (w *watcher) run() {
 
 func (w *watcher) isDue() bool {
 	pause := w.config.MarkInterval
-	if w.failures > 0 || w.suspicious.Load() {
+	if w.failed || w.suspicious.Load() {
 		pause /= retriesPerInterval
 	}
 	return time.Since(w.checkedAt) >= pause
@@ -99,14 +99,11 @@ func (w *watcher) publish(handicap replication.Handicap, err error, isNeeded boo
 	if !isNeeded || w.id == "" {
 		handicap = noHandicap
 	}
-	w.handicap.Store(int64(handicap))
+	previous := replication.Handicap(w.handicap.Swap(int64(handicap)))
 	w.exchangeStates(w.ctx, false)
-	if w.checkedAt, w.failures = time.Now(), w.failures+1; err == nil {
-		w.failures = 0
-	}
-	if w.failures != 1 { // Until the second failure, the other nodes find out whether they fare any better.
-		w.config.Replication.SetHandicap(w.config.Node, handicap)
-	}
+	w.checkedAt, w.failed = time.Now(), err != nil
+	// A handicap counts from its second check. Until then, the other nodes find out whether they fare any better.
+	w.config.Replication.SetHandicap(w.config.Node, min(previous, handicap))
 	w.cache.recheckDamage()
 }
 

@@ -142,8 +142,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: a node without the tier keeps leading", file: "server/tier/watcher.go",
-		from:   "if w.failures != 1 {",
-		to:     "if false && w.failures != 1 {",
+		from:   "min(previous, handicap))",
+		to:     "min(previous, handicap, noHandicap))",
 		faults: "tier-wrong", seeds: 2,
 	},
 	{
