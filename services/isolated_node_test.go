@@ -156,6 +156,9 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 	expect(http.StatusOK, "revoked", "shop:8088", "/v1/orders")
 	order("before")
 
+	// The node may give up its shards at different times. In between, franz-go repeats a fetch that
+	// has failed in part without a pause, and virtual time would stand still without latency.
+	pipes.SetLatency(time.Millisecond)
 	for _, other := range []string{"n2", "n3"} {
 		pipes.Block("n1", other)
 		pipes.Block(other, "n1")
