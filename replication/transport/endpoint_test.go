@@ -151,6 +151,9 @@ func TestAppendsArrive(t *testing.T) {
 		if from.Match(id) != 100 {
 			t.Errorf("match %d", from.Match(id))
 		}
+		if _, err := from.conn(id, classControl, time.Second); err != nil { // A heartbeat does not wait for it.
+			t.Fatal(err)
+		}
 		if err := from.AppendEntries(id, "", &raft.AppendEntriesRequest{Term: 3}, &response); err != nil {
 			t.Errorf("heartbeat: %v", err)
 		}
