@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -74,6 +75,7 @@ func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
 		f.log = f.connect(f.dial("test", new(atomic.Bool)))
 		defer f.log.Close()
 		succeed(t, f.log.CreateTopics(t.Context(), client.Topic{Name: "requests", Partitions: 2}))
+		synctest.Wait() // A new cluster offers transactions only once it has raised its feature level.
 		defer func() {
 			for _, i := range f.started {
 				if i.stop(); i.failure.Load() != nil {
