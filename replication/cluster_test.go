@@ -220,6 +220,7 @@ func TestWipedNodeRejoins(t *testing.T) {
 			want = c.fill(1, fmt.Sprint("without-", number), 5, want)
 			n.start()
 			c.agree(1, want)
+			c.onlyVoters(record.Metadata)
 			c.onlyVoters(1)
 		}
 		want = c.fill(1, "after", 5, want)
@@ -232,18 +233,22 @@ func TestWipedNodeRejoins(t *testing.T) {
 func (c *testCluster) onlyVoters(shard record.Shard) {
 	c.t.Helper()
 	eventually(c.t, "every node votes", 30*time.Second, func() error {
-		in := c.leader(shard).node.Group(shard).currentInstance()
-		var have, want []string
-		for _, s := range in.raft.GetConfiguration().Configuration().Servers {
-			have = append(have, fmt.Sprint(s.ID, s.Suffrage))
-		}
+		c.leader(shard)
+		var want []string
 		for _, n := range c.nodes {
 			want = append(want, fmt.Sprint(n.node.self().ServerID(), "Voter"))
 		}
-		slices.Sort(have)
 		slices.Sort(want)
-		if !slices.Equal(have, want) {
-			return fmt.Errorf("have %v, wanted %v", have, want)
+		for _, n := range c.nodes { // A configuration that only the leader has would be lost with it.
+			var have []string
+			if in := n.node.Group(shard).currentInstance(); in != nil {
+				for _, s := range in.raft.GetConfiguration().Configuration().Servers {
+					have = append(have, fmt.Sprint(s.ID, s.Suffrage))
+				}
+			}
+			if slices.Sort(have); !slices.Equal(have, want) {
+				return fmt.Errorf("node %d has %v, wanted %v", n.number, have, want)
+			}
 		}
 		return nil
 	})
