@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/fulldisk"
@@ -322,6 +323,30 @@ func TestJoinerLetsTransactionalProducersRetry(t *testing.T) {
 				t.Fatal(err)
 			}
 			return c.nodes[2].Ready() == nil
+		})
+	})
+}
+
+// FindCoordinator passes these errors on, and aiokafka gives up if it says that the coordinator is loading.
+func TestNewClusterReportsNoLoadingCoordinator(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &trio{t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{}, nodes: map[int32]*Server{}}
+		t.Cleanup(c.stop)
+		c.pipes.SetLatency(2 * time.Millisecond)
+		for node := int32(1); node <= 3; node++ {
+			c.disks[node] = vfs.NewMem()
+			c.start(node)
+		}
+		c.await("transactions on all nodes", func() bool {
+			offered := true
+			for id, node := range c.nodes {
+				_, err := node.broker.Transactions("id")
+				if errors.Is(err, apierr.ErrCoordinatorLoading) {
+					t.Fatalf("node %d: %v", id, err)
+				}
+				offered = offered && err == nil
+			}
+			return offered
 		})
 	})
 }

@@ -41,7 +41,8 @@ func (b *Broker) Transactions(id string) (*transaction.Coordinator, error) {
 	case !b.MayOffer(meta.Transactions):
 		return nil, fmt.Errorf("transactions, as long as a node of the previous release may be in the cluster: %w", apierr.ErrUnsupported)
 	case !s.supports(meta.Transactions):
-		return nil, apierr.ErrCoordinatorLoading // its leader is about to write the level
+		// Its leader is about to write the level. FindCoordinator passes this error on, and aiokafka retries no other there.
+		return nil, apierr.ErrCoordinatorNotAvailable
 	}
 	return s.transactions, nil
 }
