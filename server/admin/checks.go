@@ -38,14 +38,7 @@ func (o *observations) checks() []check {
 		{"unreachable", Degraded, o.findUnreachableNodes},
 	}
 	for _, c := range nodeChecks {
-		all = append(all, check{c.name, Degraded, func() (string, string) {
-			for i := range o.nodes {
-				if problem := c.problem(&o.nodes[i], o.shards); problem != "" {
-					return fmt.Sprintf("Node %d %s.", o.nodes[i].Node, problem), c.nextStep
-				}
-			}
-			return "", ""
-		}})
+		all = append(all, check{c.name, Degraded, func() (string, string) { return o.findNodes(c.problem, c.nextStep) }})
 	}
 	return append(all,
 		check{"backup-not-on-all-nodes", Degraded, o.findNodeWithoutBackup},
@@ -75,6 +68,29 @@ func (o *observations) diagnose() (d Diagnosis, problems map[string]bool) {
 		d = Diagnosis{Status: Healthy, Summary: o.describeReadiness() + "."}
 	}
 	return d, problems
+}
+
+// findNodes describes the first node that has a problem. It names the others too, so that a cause which they
+// share does not look like one node's fault.
+func (o *observations) findNodes(describe func(*Report, []ShardHealth) string, advice string) (summary, nextStep string) {
+	var others []string
+	for i, n := range o.nodes {
+		switch problem := describe(&o.nodes[i], o.shards); {
+		case problem == "":
+		case summary == "":
+			summary = fmt.Sprintf("Node %d %s.", n.Node, problem)
+		default:
+			others = append(others, strconv.Itoa(int(n.Node)))
+		}
+	}
+	switch last := len(others) - 1; last {
+	case -1:
+		return summary, advice
+	case 0:
+		return summary, advice + " This also affects node " + others[0] + "."
+	default:
+		return summary, advice + " This also affects nodes " + strings.Join(others[:last], ", ") + " and " + others[last] + "."
+	}
 }
 
 func (o *observations) describeReadiness() string {

@@ -59,6 +59,16 @@ func TestOnlySettledVotersCountForTheMajority(t *testing.T) {
 	}
 }
 
+func TestHealthNamesEveryNodeWithTheProblem(t *testing.T) {
+	nodes := []Report{{Node: 1}, {Node: 2}, {Node: 3}}
+	for i, want := range []string{"by themselves.", "This also affects node 2.", "This also affects nodes 2 and 3."} {
+		nodes[i].TierProblem = "no bucket"
+		if d := diagnose(nodes, nil); !strings.HasPrefix(d.Summary, "Node 1 has") || !strings.HasSuffix(d.NextStep, want) {
+			t.Errorf("got %+v, wanted %q", d, want)
+		}
+	}
+}
+
 func TestFullDiskPointsToTheTier(t *testing.T) {
 	d := diagnose([]Report{{Node: 1, Problem: "log is not writable"}, {Node: 2, TierProblem: "no bucket"}}, nil)
 	if d.Status != Unavailable || !strings.Contains(d.NextStep, "node 2 reports: no bucket") {
