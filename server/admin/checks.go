@@ -87,9 +87,9 @@ func (o *observations) findNodes(describe func(*Report, []ShardHealth) string, a
 	case -1:
 		return summary, advice
 	case 0:
-		return summary, advice + " This also affects node " + others[0] + "."
+		return summary, advice + " Node " + others[0] + " has this kind of problem too."
 	default:
-		return summary, advice + " This also affects nodes " + strings.Join(others[:last], ", ") + " and " + others[last] + "."
+		return summary, advice + " Nodes " + strings.Join(others[:last], ", ") + " and " + others[last] + " have this kind of problem too."
 	}
 }
 

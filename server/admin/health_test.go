@@ -61,7 +61,7 @@ func TestOnlySettledVotersCountForTheMajority(t *testing.T) {
 
 func TestHealthNamesEveryNodeWithTheProblem(t *testing.T) {
 	nodes := []Report{{Node: 1}, {Node: 2}, {Node: 3}}
-	for i, want := range []string{"by themselves.", "This also affects node 2.", "This also affects nodes 2 and 3."} {
+	for i, want := range []string{"by themselves.", "Node 2 has this kind of problem too.", "Nodes 2 and 3 have this kind of problem too."} {
 		nodes[i].TierProblem = "no bucket"
 		if d := diagnose(nodes, nil); !strings.HasPrefix(d.Summary, "Node 1 has") || !strings.HasSuffix(d.NextStep, want) {
 			t.Errorf("got %+v, wanted %q", d, want)
