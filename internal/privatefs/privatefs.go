@@ -3,7 +3,6 @@
 package privatefs
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -55,11 +54,11 @@ func (p privateFS) MkdirAll(dir string, mode os.FileMode) error {
 }
 
 // GetDiskUsage implements vfs.FS. A file system without a size, such as ramfs, reports no free bytes
-// although it is not full.
+// although it is not full. Pebble treats any error but its own ErrUnsupported as a failure of the disk.
 func (p privateFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	usage, err := p.FS.GetDiskUsage(path)
 	if err == nil && usage.TotalBytes == 0 {
-		err = fmt.Errorf("the file system of %s has no size: %w", path, errors.ErrUnsupported)
+		err = fmt.Errorf("the file system of %s has no size: %w", path, vfs.ErrUnsupported)
 	}
 	return usage, err
 }
