@@ -3,19 +3,28 @@ package main
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
+	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/tests/testbucket"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestHealthChecksTheBackupBucket(t *testing.T) {
 	const always = 10_000
 	fake := testbucket.NewFake(t)
 	fake.Inject(http.MethodPut, always, testbucket.Fail(http.StatusForbidden, "AccessDenied"))
-	c := newTestCluster(t, 1, "--backup", fake.URL("p"))
-	c.Env = append(c.Env, fake.Env()...)
-	c.StartAll()
-	s := shellAt(t, c.Cluster)
+	for _, variable := range fake.Env() {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	// A process would report this machine's disk first if it is nearly full.
+	data := t.TempDir()
+	c := testcluster.Embedded(t, 1, func(config *server.Config) {
+		config.Storage, config.Data, config.Backup.Location = testcluster.RealDisk(), data, fake.URL("p")
+	})
+	s := shellAt(t, c)
 	s.expect(1, "", "cluster health", "node 1 is ready, but the backup")
 
 	c.StopAll()

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // wantResponse sends a request to node 1.
@@ -47,7 +48,7 @@ func TestEmptyMountPointGetsNoBackup(t *testing.T) {
 				config.Backup.Store = blob.Directory(root + "/mount")
 			}
 			if f.nodes == 1 { // The other cases show that a node without a memory of its own learns from its peers.
-				config.Storage, config.Data = nil, root+"/data"
+				config.Storage, config.Data = testcluster.RealDisk(), root+"/data"
 			}
 		})
 		c.check(c.client.CreateTopics(t.Context(), client.EventStoreTopic("events", 2)))

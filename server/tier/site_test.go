@@ -69,7 +69,7 @@ func (s *site) start(nodes int) {
 			config.Tier = server.Tier{Location: s.location, Store: store, Grace: s.grace, SliceBytes: 1, MarkInterval: time.Second}
 		}
 		if s.onDisk {
-			config.Storage, config.Data = nil, s.path("data", config.Node)
+			config.Storage, config.Data = testcluster.RealDisk(), s.path("data", config.Node)
 		}
 	})
 }

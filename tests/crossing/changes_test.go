@@ -94,6 +94,7 @@ func (s *story) tier() {
 // gather puts a busy topic between the small batches, and follows them with a large one, after which
 // the leader does not wait for more.
 func (s *story) gather() {
+	testcluster.RequireRoomyDisk(s.t, s.cluster.Dir)
 	s.check(s.commit()) // Gathering stops at an open transaction.
 	s.run("topic", "create", "busy", "-p", "1")
 	c := s.kafka(kgo.ProducerBatchCompression(kgo.NoCompression()))
