@@ -116,6 +116,11 @@ func start(config Config) (*Server, error) {
 	if err := s.open(); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	if config.Storage == nil {
+		if total, _ := s.log.DiskSize(); total < 0 {
+			s.logger.Warn("file system reports no size: the node cannot keep it from filling up; use a local disk in production", "directory", s.config.Data)
+		}
+	}
 	return s, nil
 }
 
