@@ -8,6 +8,7 @@ import (
 
 // RealDisk returns the operating system's file system for an embedded node. Like a disk in memory, it
 // reports no size, so that the node's health does not depend on how full this machine's disk is.
+// It has no direct I/O and sets no file modes.
 func RealDisk() vfs.FS { return unsizedDisk{vfs.Default} }
 
 type unsizedDisk struct{ vfs.FS }
