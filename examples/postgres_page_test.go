@@ -11,12 +11,14 @@ import (
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // TestPostgresPage runs the first commands of docs/postgres.md, with the addresses of its own servers
 // and with only the privilege that the page asks for.
 func TestPostgresPage(t *testing.T) {
+	testprogram.Require(t, "curl")
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```").FindAllStringSubmatch(read(t, "../docs/postgres.md"), 2)
 	if len(blocks) != 2 || blocks[0][1] != "export DATABASE_URL=postgres://app@127.0.0.1/bank\ngo -C examples run ./bank &\n" {
 		t.Fatalf("the page starts the bank differently from this test: %q", blocks)

@@ -7,17 +7,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 // TestDocumentedReadinessCheck runs the check of the rolling upgrade against a node that is set up
 // like the three nodes of docs/security.md.
 func TestDocumentedReadinessCheck(t *testing.T) {
-	if _, err := exec.LookPath("curl"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("curl is not installed")
-		}
-		t.Skip("NOT TESTED: curl is not installed")
-	}
+	testprogram.Require(t, "curl")
 	page, err := os.ReadFile("../../docs/upgrading.md")
 	if err != nil {
 		t.Fatal(err)
