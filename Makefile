@@ -9,9 +9,10 @@ SHELL := bash
 
 # Everything is compiled as it is shipped, and therefore only once. With -trimpath, clones in
 # different directories also share the build cache. Only debuggers need DWARF, which takes long to
-# write. The tag removes gRPC's trace pages, whose templates make the linker keep every method.
+# write. One tag removes gRPC's trace pages, whose templates make the linker keep every method. The
+# other removes gonum's image formats, because the benchmark draws only SVG.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace
+export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace,minimal
 export GO          ?= go
 # The compiler and the linker need a seventh less time if they collect their garbage less often.
 export GOFLAGS     += '-toolexec=env GOGC=400'
@@ -27,7 +28,7 @@ CONFIG    := --config '$(CURDIR)/.golangci.yml'
 # that start processes share the programs in bin/.
 GOTEST := STELA_TEST_PROGRAMS='$(CURDIR)/bin' '$(CURDIR)/.ci/gotest'
 # With this tag, virtual time advances while a goroutine waits for a mutex of franz-go.
-TAGS   := -tags grpcnotrace,synctests
+TAGS   := -tags grpcnotrace,minimal,synctests
 SIM    := $(GO) test $(TAGS) -count=1 -timeout 0 -v
 QUIET  := grep --line-buffered -v '^=== '
 
@@ -84,7 +85,7 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 .PHONY: test-product test-peers test-examples
 test-product:
 	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(APART)$(if $(ALL),,|$(SLOW))' \
-		./cmd/stela ./services ./server/kafka ./tests/compat ./tests/simtest ./...
+		./cmd/stela ./services/framework ./tests/shop ./server/kafka ./tests/compat ./tests/simtest ./...
 
 test-peers:
 	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -38,7 +38,7 @@ func (n *Node) Advice() (problem, nextStep string) {
 // the configured peers are outsiders until they have joined with empty directories.
 func (n *Node) IsOutsider(node int32) bool {
 	in, state := n.Group(record.Metadata).currentInstance(), n.Registry().Find(node).State
-	if in == nil || state != "" && state != registry.Joining { // The registry may be newer than this node's replica.
+	if in == nil || state != "" && state != members.Joining { // The registry may be newer than this node's replica.
 		return false
 	}
 	servers := in.servers()

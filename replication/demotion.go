@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -99,7 +99,7 @@ func (g *Group) demote(node int32) {
 	switch {
 	case len(voters) == 2 && in.endsInSoleTerm():
 		g.replaceInstance(in, fmt.Sprintf("node %d has failed while it joined, and loses its vote", node), (*raftInstance).becomeSoleVoter)
-	case in.leaderTerm.Load() != 0 && g.node.Registry().State(node) == registry.Joining && g.node.hasQuorum(staying):
+	case in.leaderTerm.Load() != 0 && g.node.Registry().State(node) == members.Joining && g.node.hasQuorum(staying):
 		g.changeMembership(in, "take the vote of a node that has failed while it joined", voters[at], func() raft.IndexFuture {
 			return in.raft.DemoteVoter(id, 0, membershipTimeout)
 		})

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -102,9 +102,9 @@ func (n *Node) greetAll(listening bool) error {
 			switch response, err := n.requestAt(ctx, address, n.greeting(address, listening)); {
 			case errors.Is(err, transport.ErrSelf) && !listening:
 				errs[i] = runsAlready(n.config.Node, address)
-			case errors.Is(err, registry.ErrRefused) && slices.Contains(n.config.Join, address):
+			case errors.Is(err, members.ErrRefused) && slices.Contains(n.config.Join, address):
 				errs[i] = err
-			case (errors.Is(err, transport.ErrOtherCluster) || errors.Is(err, registry.ErrRefused)) && !listening:
+			case (errors.Is(err, transport.ErrOtherCluster) || errors.Is(err, members.ErrRefused)) && !listening:
 				errs[i] = n.rivalWatch.giveWayAt(address)
 			case response.RunsAt != "":
 				errs[i] = runsAlready(n.config.Node, response.RunsAt)
@@ -129,7 +129,7 @@ func (n *Node) runGreetings() {
 }
 
 func runsAlready(node int32, address string) error {
-	return registry.Refuse("node %d is running already, at %s, and this directory is a copy of its data: "+
+	return members.Refuse("node %d is running already, at %s, and this directory is a copy of its data: "+
 		"to add a node, use a new --node and an empty directory; to move it, stop it and copy its directory again", node, address)
 }
 
@@ -193,7 +193,7 @@ func (n *Node) noteMove(l location) {
 
 // preferredAddresses returns the addresses that take precedence over those of the next registry. A
 // learned address counts until the registry has a new one for that node, unless the flags would hide that one.
-func (n *Node) preferredAddresses(next *registry.Registry) map[int32]string {
+func (n *Node) preferredAddresses(next *members.Registry) map[int32]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	maps.DeleteFunc(n.moved, func(node int32, _ string) bool {

@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/private"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -284,7 +284,7 @@ func (g *Group) Ready() error {
 		member, _ := findMember(in.raft.GetConfiguration().Configuration().Servers, g.node.self())
 		if member == nil || member.Suffrage != raft.Voter {
 			if err := g.node.config.Log.CheckSpace(); err != nil {
-				return fmt.Errorf("%w: %w: %w", registry.ErrNoRoom, err, ErrNotReady)
+				return fmt.Errorf("%w: %w: %w", members.ErrNoRoom, err, ErrNotReady)
 			}
 			return fmt.Errorf("shard %d: this node has no vote yet: %s: %w", g.number, cmp.Or(g.MissingVoters(), "it is catching up"), ErrNotReady)
 		}

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -17,7 +17,7 @@ const joinRetryInterval = 500 * time.Millisecond
 
 // joinRequest is an application, or a greeting if the applicant has no address. It is sent as JSON.
 type joinRequest struct {
-	registry.Applicant
+	members.Applicant
 	Process   process `json:"process"`
 	IsNew     bool    `json:"isNew,omitempty"`     // The sender belongs to no cluster yet.
 	ListensAt string  `json:"listensAt,omitempty"` // in a greeting, if the sender may have moved
@@ -25,25 +25,25 @@ type joinRequest struct {
 
 // joinResponse is what a node tells an applicant, as JSON.
 type joinResponse struct {
-	Registry  *registry.Registry `json:"registry,omitempty"`
-	Error     string             `json:"error,omitempty"`
-	Refused   bool               `json:"refused,omitempty"`   // Another attempt would fail too.
-	Retired   bool               `json:"retired,omitempty"`   // The reason is that the applicant was removed.
-	RunsAt    string             `json:"runsAt,omitempty"`    // where another process has the sender's incarnation
-	Location  location           `json:"location,omitzero"`   // of the node that responds to a greeting
-	Unreached bool               `json:"unreached,omitempty"` // That node has no connection to the sender.
-	Moved     []location         `json:"moved,omitempty"`     // the members that it has found at new addresses
+	Registry  *members.Registry `json:"registry,omitempty"`
+	Error     string            `json:"error,omitempty"`
+	Refused   bool              `json:"refused,omitempty"`   // Another attempt would fail too.
+	Retired   bool              `json:"retired,omitempty"`   // The reason is that the applicant was removed.
+	RunsAt    string            `json:"runsAt,omitempty"`    // where another process has the sender's incarnation
+	Location  location          `json:"location,omitzero"`   // of the node that responds to a greeting
+	Unreached bool              `json:"unreached,omitempty"` // That node has no connection to the sender.
+	Moved     []location        `json:"moved,omitempty"`     // the members that it has found at new addresses
 }
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
-// An error that matches registry.ErrRefused stops the applicant. It must be called before Start.
-func (n *Node) HandleJoin(admit func(context.Context, registry.Applicant) (*registry.Registry, error)) {
+// An error that matches members.ErrRefused stops the applicant. It must be called before Start.
+func (n *Node) HandleJoin(admit func(context.Context, members.Applicant) (*members.Registry, error)) {
 	n.admit = admit
 }
 
 func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
 	var response joinResponse
-	request := joinRequest{Applicant: registry.Applicant{Node: from.Node, Incarnation: from.Incarnation}}
+	request := joinRequest{Applicant: members.Applicant{Node: from.Node, Incarnation: from.Incarnation}}
 	err := json.Unmarshal(message, &request)
 	if err == nil && request.IsNew {
 		err = checkSafeguards(request.Process, n.process, n.config.Node)
@@ -65,8 +65,8 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []by
 		response.Registry, err = n.admit(ctx, request.Applicant)
 	}
 	if err != nil {
-		response.Registry, response.Error, response.Refused = nil, err.Error(), errors.Is(err, registry.ErrRefused)
-		response.Retired = errors.Is(err, registry.ErrRetired)
+		response.Registry, response.Error, response.Refused = nil, err.Error(), errors.Is(err, members.ErrRefused)
+		response.Retired = errors.Is(err, members.ErrRetired)
 	}
 	b, _ := json.Marshal(response) // It has only strings and numbers.
 	return b
@@ -82,7 +82,7 @@ func (n *Node) runJoin() {
 		switch {
 		case err == nil:
 			return
-		case errors.Is(err, registry.ErrRefused):
+		case errors.Is(err, members.ErrRefused):
 			n.config.Fatal(fmt.Errorf("cannot join the cluster: %w", err))
 			return
 		case time.Since(loggedAt) > bootstrapLogInterval && n.ctx.Err() == nil:
@@ -102,7 +102,7 @@ func (n *Node) tryJoin() error {
 			continue
 		}
 		switch err := n.applyAt(address); {
-		case err == nil || errors.Is(err, registry.ErrRefused):
+		case err == nil || errors.Is(err, members.ErrRefused):
 			return err
 		case errors.Is(err, syscall.ECONNREFUSED):
 			errs = append(errs, fmt.Errorf("%w; a single node accepts others only if it runs with --raft", err))
@@ -111,7 +111,7 @@ func (n *Node) tryJoin() error {
 		}
 	}
 	if len(errs) == 0 && !n.currentIdentity().isFormed() {
-		return registry.Refuse("--join names only this node; start the first node of a cluster without it")
+		return members.Refuse("--join names only this node; start the first node of a cluster without it")
 	}
 	return errors.Join(errs...)
 }
@@ -120,7 +120,7 @@ func (n *Node) requestAt(ctx context.Context, address string, request joinReques
 	message, _ := json.Marshal(request) // It cannot fail.
 	b, err := n.endpoint.Join(ctx, address, message)
 	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
-		err = registry.Refuse("%s has the data of another cluster than that of %s; to keep this data, leave out --join; "+
+		err = members.Refuse("%s has the data of another cluster than that of %s; to keep this data, leave out --join; "+
 			"to join that cluster, pass an empty directory", n.config.Dir, address)
 	}
 	if err == nil {
@@ -131,15 +131,15 @@ func (n *Node) requestAt(ctx context.Context, address string, request joinReques
 
 func (n *Node) applyAt(address string) error {
 	response, err := n.requestAt(n.ctx, address, joinRequest{
-		Applicant: registry.Applicant{Address: n.ownAddress(), Level: n.config.Level}, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
+		Applicant: members.Applicant{Address: n.ownAddress(), Level: n.config.Level}, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
 	})
 	switch {
 	case err != nil:
 		return err
 	case response.Retired:
-		return registry.Retired(errors.New(response.Error))
+		return members.Retired(errors.New(response.Error))
 	case response.Refused:
-		return registry.Refuse("%s", response.Error)
+		return members.Refuse("%s", response.Error)
 	case response.Registry == nil:
 		return errors.New(response.Error)
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -127,7 +127,7 @@ type Node struct {
 	running          sync.WaitGroup          // goroutines started by spawn
 	nodeSet          atomic.Pointer[nodeSet] // replaced by runMembership
 	advisedJoin      bool                    // belongs to runMembership
-	admit            func(context.Context, registry.Applicant) (*registry.Registry, error)
+	admit            func(context.Context, members.Applicant) (*members.Registry, error)
 
 	rejoining       atomic.Bool // this incarnation replaces one that lost data, and has not caught up
 	repairsCanceled atomic.Bool // set by CancelRepairs
@@ -140,7 +140,7 @@ type Node struct {
 	identity *identityFile
 	groups   map[record.Shard]*Group
 	machines func(record.Shard) StateMachine
-	offered  *registry.Registry // the newest one, which may not be adopted yet
+	offered  *members.Registry // the newest one, which may not be adopted yet
 	closed   bool
 	moved    map[int32]string // addresses from greetings, which the registry does not have yet
 }
@@ -177,7 +177,7 @@ func New(config Config) (*Node, error) {
 		OnPeerConnected: n.onPeerConnected,
 		OnForeignPeer:   n.rivalWatch.onForeignPeer,
 		OnForeignCaller: n.rivalWatch.onRival,
-		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == registry.Removed },
+		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == members.Removed },
 		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
 		OnStranger:      n.rivalWatch.onStranger,
 		OnJoin:          n.handleJoin,

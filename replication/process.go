@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/replication/transport"
 )
 
@@ -45,7 +45,7 @@ func (n *Node) Safeguards(ctx context.Context, node int32) (_ []string, known bo
 func checkSafeguards(newcomer, member process, memberNode int32) error {
 	for _, setting := range member.Safeguards {
 		if !slices.Contains(newcomer.Safeguards, setting) {
-			return registry.Refuse("this node would be more open to clients than node %d; start it with %s too", memberNode, setting)
+			return members.Refuse("this node would be more open to clients than node %d; start it with %s too", memberNode, setting)
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -43,8 +43,8 @@ func (n *Node) isPromotable(peer transport.Peer) bool {
 // majority. If two leaders have begun with different nodes, the lower number goes first.
 func (n *Node) isNextToJoin(node int32) bool {
 	known := n.Registry()
-	first := slices.IndexFunc(known.Nodes, func(other registry.Node) bool { return other.State == registry.Joining && n.hasAnyVote(other.Node) })
-	return first < 0 || known.Nodes[first].Node == node || known.State(node) != registry.Joining
+	first := slices.IndexFunc(known.Nodes, func(other members.Node) bool { return other.State == members.Joining && n.hasAnyVote(other.Node) })
+	return first < 0 || known.Nodes[first].Node == node || known.State(node) != members.Joining
 }
 
 func (n *Node) hasAnyVote(node int32) bool {

@@ -10,13 +10,13 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// The metadata decides which nodes the cluster has (internal/registry). A node may be unable to
+// The metadata decides which nodes the cluster has (internal/members). A node may be unable to
 // receive the metadata until it knows its present leader, so it also adopts newer registries from its
 // peers, and keeps the newest one in a file.
 const (
@@ -29,33 +29,33 @@ var ErrRemoved = errors.New("this node was removed from its cluster")
 
 // nodeSet is a registry with what follows from it on this node.
 type nodeSet struct {
-	*registry.Registry
+	*members.Registry
 	addresses map[int32]string // including this node's, if it has one
 	nodes     []int32          // in ascending order, always including this node
 	voters    []int32          // the same, without the others that are still joining
 }
 
-func newNodeSet(r *registry.Registry, self int32, preferred map[int32]string) *nodeSet {
+func newNodeSet(r *members.Registry, self int32, preferred map[int32]string) *nodeSet {
 	s := &nodeSet{Registry: r, addresses: r.Addresses(preferred)}
 	s.nodes = slices.Compact(slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(s.addresses)), self))))
-	s.voters = slices.DeleteFunc(slices.Clone(s.nodes), func(node int32) bool { return node != self && r.State(node) == registry.Joining })
+	s.voters = slices.DeleteFunc(slices.Clone(s.nodes), func(node int32) bool { return node != self && r.State(node) == members.Joining })
 	return s
 }
 
 // ReadRegistry returns the data directory's copy of the registry. It is empty if the file is missing
 // or damaged, since the metadata and the peers have it too.
-func ReadRegistry(fs log.FS, dir string) (*registry.Registry, error) {
+func ReadRegistry(fs log.FS, dir string) (*members.Registry, error) {
 	b, err := readFile(fs, fs.PathJoin(dir, registryName), maxRegistryBytes)
 	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return nil, err
 	}
 	if end := len(b) - 4; end > 0 && binary.LittleEndian.Uint32(b[end:]) == record.Castagnoli(0, b[:end]) {
-		return registry.Decode(b[:end])
+		return members.Decode(b[:end])
 	}
-	return &registry.Registry{}, nil
+	return &members.Registry{}, nil
 }
 
-func (n *Node) writeRegistry(r *registry.Registry) error {
+func (n *Node) writeRegistry(r *members.Registry) error {
 	b := r.Encode()
 	return writeFile(n.config.FS, n.config.FS.PathJoin(n.config.Dir, registryName), binary.LittleEndian.AppendUint32(b, record.Castagnoli(0, b)))
 }
@@ -79,7 +79,7 @@ func (n *Node) IsConfigured(node int32) bool { return n.config.Peers[node] != ""
 func (n *Node) Listens() bool { return n.config.Listen != "" }
 
 // Registry returns the newest registry that this node has adopted.
-func (n *Node) Registry() *registry.Registry { return n.nodeSet.Load().Registry }
+func (n *Node) Registry() *members.Registry { return n.nodeSet.Load().Registry }
 
 // otherNodes returns the numbers of the other nodes in ascending order.
 func (n *Node) otherNodes() []int32 {
@@ -88,7 +88,7 @@ func (n *Node) otherNodes() []int32 {
 
 // OfferRegistry makes the node adopt a committed registry soon, unless it knows a newer one. It does
 // not block.
-func (n *Node) OfferRegistry(r *registry.Registry) {
+func (n *Node) OfferRegistry(r *members.Registry) {
 	n.mu.Lock()
 	isNewer := r.Revision > n.offered.Revision
 	if isNewer {
@@ -123,7 +123,7 @@ func (n *Node) adoptRegistry() error {
 		}
 		n.exchangeRegistryWithAll()
 	}
-	if r.State(n.config.Node) == registry.Removed {
+	if r.State(n.config.Node) == members.Removed {
 		return ErrRemoved
 	}
 	return n.addShards(r.LastShard())
@@ -152,7 +152,7 @@ func (n *Node) exchangeRegistryWithAll() {
 }
 
 func (n *Node) handleRegistry(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
-	r, err := registry.Decode(request)
+	r, err := members.Decode(request)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", err, record.ErrCorrupt)
 	}
@@ -163,18 +163,18 @@ func (n *Node) handleRegistry(_ context.Context, _ transport.Peer, request []byt
 // ResetRegistry makes this node forget the other nodes, during Recover or Restore. It takes the
 // metadata's registry, and returns the one that must replace it, or nil if the cluster never had one.
 // If the cluster keeps its ID, the nodes that it has removed could still connect, so they stay listed.
-func (n *Node) ResetRegistry(stored *registry.Registry, keepsID bool) (*registry.Registry, error) {
+func (n *Node) ResetRegistry(stored *members.Registry, keepsID bool) (*members.Registry, error) {
 	if n.Registry().Revision > stored.Revision {
 		stored = n.Registry()
 	}
 	if stored.Revision == 0 && n.Shards() == n.FirstShards() {
 		return nil, nil // No row may be written below the feature level.
 	}
-	next := stored.Alone(registry.Founder(n.self()), n.FirstShards()+1, n.Shards())
+	next := stored.Alone(members.Founder(n.self()), n.FirstShards()+1, n.Shards())
 	for _, node := range stored.Nodes {
-		if keepsID && node.State == registry.Removed {
+		if keepsID && node.State == members.Removed {
 			next.Put(node)
-			next.Put(registry.Node{Node: n.config.Node, Address: stored.Find(n.config.Node).Address, State: registry.Active})
+			next.Put(members.Node{Node: n.config.Node, Address: stored.Find(n.config.Node).Address, State: members.Active})
 		}
 	}
 	return next, n.writeRegistry(next)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -32,7 +32,7 @@ func (n *Node) reluctance(node int32) int {
 	switch state := n.Registry().State(node); {
 	case state.IsGoing():
 		return math.MaxUint8 + 2
-	case state == registry.Draining:
+	case state == members.Draining:
 		return math.MaxUint8 + 1
 	}
 	return int(n.Handicap(node))
@@ -128,10 +128,10 @@ func (n *Node) CheckRemoval(goes func(node int32) bool) error {
 			return err != nil || goes(peer.Node) || s.Suffrage != raft.Voter
 		})
 		if len(staying) == 0 {
-			return registry.Refuse("no other node has all the data; let one join and catch up first")
+			return members.Refuse("no other node has all the data; let one join and catch up first")
 		}
 		if missing := n.describeMissing(staying); missing != "" {
-			return registry.Refuse("the other nodes would have no majority: %s", missing)
+			return members.Refuse("the other nodes would have no majority: %s", missing)
 		}
 	}
 	return nil

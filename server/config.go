@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 )
@@ -34,7 +34,7 @@ const (
 )
 
 // MaxNodes is how many nodes a cluster may have.
-const MaxNodes = registry.MaxNodes
+const MaxNodes = members.MaxNodes
 
 // A Listener is one address that Kafka clients connect to.
 type Listener struct {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -135,8 +135,8 @@ func TestDeadJoinerDoesNotCount(t *testing.T) {
 func admitNode2(t *testing.T, s *Server) {
 	t.Helper()
 	next := s.broker.View().Registry().Next()
-	next.Put(registry.Node{Node: 1, Address: "n1:1", State: registry.Active})
-	next.Put(registry.Node{Node: 2, Address: "n2:1", State: registry.Joining})
+	next.Put(members.Node{Node: 1, Address: "n1:1", State: members.Active})
+	next.Put(members.Node{Node: 2, Address: "n2:1", State: members.Joining})
 	if _, err := s.broker.Metadata().Submit(t.Context(), &meta.ReplaceRegistry{Registry: next}); err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +205,7 @@ func TestRecoverRemembersRemovedNodes(t *testing.T) {
 		c.start(1)
 		c.ready()
 		node := c.nodes[1].replication
-		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != registry.Removed || node.Registry().Voters() != 1 {
+		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != members.Removed || node.Registry().Voters() != 1 {
 			t.Errorf("cluster %s has become %s, with the nodes %v", before, after, node.Registry().Nodes)
 		}
 	})

@@ -12,8 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/fulldisk"
 	"github.com/stela-db/stela/log/record"
@@ -180,7 +180,7 @@ func TestActiveSecondNodeKeepsItsVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newSingle(t)
 		c.start(2)
-		c.await("the join", func() bool { return c.nodes[1].replication.Registry().Find(2).State == registry.Active })
+		c.await("the join", func() bool { return c.nodes[1].replication.Registry().Find(2).State == members.Active })
 		c.stopNode(2)
 		time.Sleep(20 * time.Second)
 		wantErrorText(t, c.nodes[1].Ready(), "node 2 is needed")
@@ -400,7 +400,7 @@ func TestRemovalNamesTheJoinThatHoldsItUp(t *testing.T) {
 			t.Fatalf("without a join, the removal has returned %v", err)
 		}
 		next := s.broker.View().Registry().Next()
-		next.Put(registry.Node{Node: 4, Address: "n4:1", State: registry.Joining})
+		next.Put(members.Node{Node: 4, Address: "n4:1", State: members.Joining})
 		if _, err := s.broker.Metadata().Submit(t.Context(), &meta.ReplaceRegistry{Registry: next}); err != nil {
 			t.Fatal(err)
 		}

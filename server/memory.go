@@ -6,7 +6,7 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/stela-db/stela/internal/freememory"
+	"github.com/stela-db/stela/server/internal/freememory"
 )
 
 // FreeMemory is the Config.RecentBytes that only the free memory and an eighth of Go's memory limit

@@ -1,8 +1,8 @@
 package server
 
 import (
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/internal/registry"
 )
 
 // observe registers the metrics of disk, log, index and memory that are read at each scrape. A scrape also removes the
@@ -65,7 +65,7 @@ func (s *Server) observeNodes() {
 	s.registry.Observe(func(tell metrics.Emit) {
 		count := 0
 		for _, node := range s.replication.Nodes() {
-			if s.replication.Registry().State(node) != registry.Active {
+			if s.replication.Registry().State(node) != members.Active {
 				count++
 			}
 		}

@@ -20,10 +20,10 @@ import (
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
-	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
@@ -218,7 +218,7 @@ func (s *Server) openStorage() error {
 		return err
 	}
 	peers := known.Addresses(c.peers()) // those that have a copy of the data
-	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == registry.Joining })
+	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == members.Joining })
 	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,

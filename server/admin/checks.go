@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 )
 
 // observations are all that a diagnosis depends on.
@@ -120,7 +120,7 @@ func (o *observations) describeReadiness() string {
 }
 
 func (r *Report) isSettledVoter() bool {
-	return !r.isOutsider && r.Change.State != registry.Joining && r.Change.State != registry.Leaving
+	return !r.isOutsider && r.Change.State != members.Joining && r.Change.State != members.Leaving
 }
 
 // describeUnreachable returns the start of a sentence, or "" if there is no such node. It describes
@@ -161,7 +161,7 @@ func (o *observations) findUnreachableNodes() (summary, nextStep string) {
 		clause, _ = o.describeUnreachable(true)
 		nextStep = "Start each such node with an empty directory, since one from before a recovery or a restore belongs to another cluster. " +
 			"To do without a node, run 'stela cluster remove'."
-	} else if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == registry.Joining }); i >= 0 {
+	} else if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == members.Joining }); i >= 0 {
 		nextStep += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", o.nodes[i].Node)
 	}
 	return when(clause != "", clause+", and the other nodes serve all partitions."), nextStep

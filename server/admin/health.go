@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -97,13 +97,13 @@ var nodeChecks = []struct {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk. A single node has the only copy: restore a backup, or run 'stela recover'."},
 	{"disk-too-small", func(n *Report, _ *observations) string {
-		return when(strings.Contains(n.Problem, registry.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
+		return when(strings.Contains(n.Problem, members.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
 	}, "Enlarge its disk, or remove it with 'stela cluster remove'."},
 	{"joining", func(n *Report, o *observations) string {
-		return when(n.Change.State == registry.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(o.shards)))
+		return when(n.Change.State == members.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(o.shards)))
 	}, "Wait until it has copied the data before you stop another node."},
 	{"leaving", func(n *Report, o *observations) string {
-		return when(n.Change.State == registry.Leaving, fmt.Sprintf("is leaving, and still votes in %d of %d shards", n.Change.Votes, len(o.shards)))
+		return when(n.Change.State == members.Leaving, fmt.Sprintf("is leaving, and still votes in %d of %d shards", n.Change.Votes, len(o.shards)))
 	}, "Keep it running until it exits by itself."},
 	{"not-ready", func(n *Report, _ *observations) string {
 		return when(n.State == NodeNotReady, "is not ready: "+n.Problem)
@@ -145,7 +145,7 @@ var nodeChecks = []struct {
 		return o.describeOddFlag(n, "--tier", func(r *Report) string { return r.unclaimedTier })
 	}, "Start all nodes with the same --tier before you tier a topic."},
 	{"drained", func(n *Report, _ *observations) string {
-		return when(n.Change.State == registry.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
+		return when(n.Change.State == members.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
 	}, "After the maintenance, run 'stela cluster resume'."},
 	{"older-release", func(n *Report, _ *observations) string {
 		return when(n.State == NodeOlder, "runs an older release")

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 )
 
 // Each change adds a more serious problem to those before it, and the diagnosis must name that one.
@@ -22,7 +22,7 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 	}{
 		{func() {}, Healthy, "All 3 nodes"},
 		{func() { nodes[2].State = NodeOlder }, Degraded, "Node 3 runs an older release"},
-		{func() { nodes[0].Change.State = registry.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
+		{func() { nodes[0].Change.State = members.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
 		{func() { nodes[1].BackupAge = time.Minute }, Degraded, "Node 1 is drained"}, // It may pass.
 		{func() { nodes[1].TierHazard, nodes[1].TierDelay = "b has versioning", time.Minute }, Degraded, "Node 2 reports that b has versioning."},
 		{func() { nodes[0].BackupAge = 2 * time.Minute }, Degraded, "Node 1 has a backup that is 2m0s behind"},
@@ -33,9 +33,9 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 		{func() { nodes[1].TierProblem = "no bucket" }, Degraded, "Node 2 has a problem with the tier: no bucket."},
 		{func() { shards[0].InSync = []int32{1, 2} }, Degraded, "Node 3 is far behind"},
 		{func() { nodes[1].State, nodes[1].Problem = NodeNotReady, "catching up" }, Degraded, "Node 2 is not ready: catching up"},
-		{func() { nodes[1].Change.State, nodes[1].Change.Votes = registry.Leaving, 1 }, Degraded, "Node 2 is leaving, and still votes in 1 of 1 shards"},
-		{func() { nodes[1].Change.State, nodes[1].Change.Votes = registry.Joining, 0 }, Degraded, "Node 2 is joining, and has caught up in 0 of 1 shards"},
-		{func() { nodes[0].Unrepaired, nodes[1].Change.State = 1, registry.Active }, Degraded, "Node 1 has damaged data"},
+		{func() { nodes[1].Change.State, nodes[1].Change.Votes = members.Leaving, 1 }, Degraded, "Node 2 is leaving, and still votes in 1 of 1 shards"},
+		{func() { nodes[1].Change.State, nodes[1].Change.Votes = members.Joining, 0 }, Degraded, "Node 2 is joining, and has caught up in 0 of 1 shards"},
+		{func() { nodes[0].Unrepaired, nodes[1].Change.State = 1, members.Active }, Degraded, "Node 1 has damaged data"},
 		{func() { nodes[2].State = NodeUnreachable }, Degraded, "Node 3 is unreachable"},
 		{func() { nodes[0].Problem = "log is not writable: the disk is full" }, Unavailable, "Node 1 rejects writes"},
 		{func() { shards[0].Leader = -1 }, Unavailable, "Shard 1 has no leader"},
@@ -49,8 +49,8 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 }
 
 func TestOnlySettledVotersCountForTheMajority(t *testing.T) {
-	for state, want := range map[registry.State]string{
-		registry.Joining: Degraded, registry.Leaving: Degraded, registry.Active: Unavailable, registry.Draining: Unavailable,
+	for state, want := range map[members.State]string{
+		members.Joining: Degraded, members.Leaving: Degraded, members.Active: Unavailable, members.Draining: Unavailable,
 	} {
 		nodes := []Report{{Node: 1, State: NodeReady}, {Node: 2, State: NodeUnreachable}}
 		nodes[1].Change.State = state

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -145,7 +145,7 @@ func (b *Broker) handleReadLease(_ context.Context, request *rpc.Reader, respons
 	}
 	// The lease ends here and no earlier, so that the leader does not send the consumers right back.
 	state := b.config.Replication.Registry().State(b.Node())
-	mayStop := b.stopping.Load() || state == registry.Draining || state.IsGoing()
+	mayStop := b.stopping.Load() || state == members.Draining || state.IsGoing()
 	if s != nil && mayStop {
 		s.endLease()
 	}

@@ -6,10 +6,10 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/frame"
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"

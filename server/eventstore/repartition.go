@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/streams"

@@ -2,8 +2,8 @@ package gateway
 
 import (
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/internal/registry"
 )
 
 type (
@@ -61,7 +61,7 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 			Node: n.Node, State: n.State, Problem: n.Problem, Version: n.Version, DiskBytes: max(0, n.DiskBytes), FreeBytes: max(0, n.FreeBytes),
 			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes, HeldLevel: n.HeldLevel, Warnings: n.Warnings,
 		}
-		if node.Votes = n.Change.Votes; n.Change.State != registry.Active {
+		if node.Votes = n.Change.Votes; n.Change.State != members.Active {
 			node.Role = string(n.Change.State)
 		}
 		if registered := view.Broker(n.Node); registered != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/membership"
 )
@@ -53,7 +53,7 @@ func (s *Server) changeNode(change func(*membership.Service, context.Context, in
 		err = change(s.config.Membership, r.Context, int32(node))
 		s.recordChange(r, access.Alter, access.TheCluster, map[string]any{"node": node}, err)
 		switch {
-		case errors.Is(err, registry.ErrRefused):
+		case errors.Is(err, members.ErrRefused):
 			return newProblem(fasthttp.StatusConflict, "change-refused", "the nodes cannot be changed that way", "%v", err)
 		case errors.Is(err, membership.ErrUnknownNode):
 			return newProblem(fasthttp.StatusNotFound, "unknown-node", "no such node", "%v", err)

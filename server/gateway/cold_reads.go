@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/internal/patience"
 )
 
 // A read first runs without waiting for the tier, because it holds memory or a turn that local reads need.

@@ -135,7 +135,7 @@ func sourceOf(e *eventstore.Event) string {
 func parseEvent(object []byte) (eventstore.Event, error) {
 	var sent sentEvent
 	var data, base64Data []byte
-	for quoted, value := range members(object) {
+	for quoted, value := range objectMembers(object) {
 		name, err := unquote(quoted)
 		if err != nil {
 			return eventstore.Event{}, err

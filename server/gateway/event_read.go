@@ -89,7 +89,7 @@ func appendStructured(b []byte, topic string, e *broker.StreamEvent) ([]byte, bo
 	}
 	w := eventWriter{b: b}
 	hasData := false
-	for quoted, value := range members(e.Value) {
+	for quoted, value := range objectMembers(e.Value) {
 		a := attribute{name: textOf(quoted), raw: value}
 		switch {
 		case string(value) == "null":

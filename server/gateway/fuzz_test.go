@@ -100,7 +100,7 @@ func FuzzJSONWalk(f *testing.F) {
 				t.Fatal(err)
 			}
 			got := map[string][]byte{}
-			for quoted, value := range members(text) {
+			for quoted, value := range objectMembers(text) {
 				name, err := unquote(quoted)
 				if err != nil {
 					t.Fatal(err)

@@ -99,8 +99,8 @@ func elements(array []byte) iter.Seq[[]byte] {
 	}
 }
 
-// members yields the names and values of an object as they are written; names are quoted.
-func members(object []byte) iter.Seq2[[]byte, []byte] {
+// objectMembers yields the names and values of an object as they are written; names are quoted.
+func objectMembers(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		i := skipSpace(object, skipSpace(object, 0)+1)
 		for i < len(object) && object[i] != '}' {

@@ -14,7 +14,7 @@ func namedMembers(what string, object []byte, names ...string) ([][]byte, error)
 		return nil, fmt.Errorf("%s must be a json object with %s", what, strings.Join(names, ", "))
 	}
 	values := make([][]byte, len(names))
-	for quoted, value := range members(object) {
+	for quoted, value := range objectMembers(object) {
 		name := textOf(quoted)
 		switch i := slices.Index(names, name); {
 		case i < 0:

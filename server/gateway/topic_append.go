@@ -186,7 +186,7 @@ func parseExpectations(object []byte) (list []streams.Expectation, _ error) {
 		return nil, errors.New(`expected must be a json object such as {"a":3,"b":"none"}`)
 	}
 	seen := map[string]bool{}
-	for quoted, value := range members(object) {
+	for quoted, value := range objectMembers(object) {
 		key := textOf(quoted)
 		version, err := parseExpected(textOf(value))
 		switch {

@@ -163,7 +163,7 @@ func appendTopicEvent(b []byte, topic string, e *subscription.Event) []byte {
 	if bytes.Contains(b[start:], []byte(`"partition`)) {
 		object := bytes.Clone(b[start:])
 		b = append(b[:start], '{')
-		for name, value := range members(object) {
+		for name, value := range objectMembers(object) {
 			if !slices.Contains([]string{`"partition"`, `"partitionkey"`, `"partitionkeybase64"`}, string(name)) {
 				b = append(append(append(append(b, name...), ':'), value...), ',')
 			}

@@ -6,10 +6,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/patience"
 )
 
 // ListOffsets (key 2), versions 1 to 9.

@@ -5,7 +5,7 @@
 // can be repeated, so no change is lost or stuck when a node crashes.
 //
 // The package checks no permissions. All methods may be called concurrently. Errors match
-// registry.ErrRefused if the change is unsafe, and otherwise wrap those of server/apierr.
+// members.ErrRefused if the change is unsafe, and otherwise wrap those of server/apierr.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package membership
@@ -18,7 +18,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
@@ -68,7 +68,7 @@ func (s *Service) Close() error {
 }
 
 // change edits the newest registry and commits the result, unless it is the same.
-func (s *Service) change(ctx context.Context, edit func(*meta.View, *registry.Registry) error) (*registry.Registry, error) {
+func (s *Service) change(ctx context.Context, edit func(*meta.View, *members.Registry) error) (*members.Registry, error) {
 	for conflicts := 0; ; conflicts++ {
 		view, err := s.config.Metadata.ConfirmedView(ctx)
 		if err != nil {
@@ -93,19 +93,19 @@ func (s *Service) change(ctx context.Context, edit func(*meta.View, *registry.Re
 
 // draft returns the next revision of the registry, with the nodes that only the configuration names,
 // and with this node's present address.
-func (s *Service) draft(view *meta.View) *registry.Registry {
+func (s *Service) draft(view *meta.View) *members.Registry {
 	next := view.Registry().Next()
 	group := s.config.Replication.Group(record.Metadata)
 	for node, address := range s.config.Replication.Addresses() {
 		switch known := next.Find(node); {
 		case known.State == "" && s.config.Replication.IsConfigured(node):
-			state := registry.Active
+			state := members.Active
 			if !group.HasVote(node) && group.HasVote(group.Leader().Node) { // Without the leader, this node knows no voters.
-				state = registry.Joining
+				state = members.Joining
 			}
-			next.Put(registry.Node{Node: node, Address: address, State: state})
-		case node == s.config.Node && known.State != registry.Removed:
-			next.Put(registry.Node{Node: node, Address: address, State: known.State})
+			next.Put(members.Node{Node: node, Address: address, State: state})
+		case node == s.config.Node && known.State != members.Removed:
+			next.Put(members.Node{Node: node, Address: address, State: known.State})
 		}
 	}
 	return next
@@ -119,14 +119,14 @@ func isMember(members []replication.Member, node int32) bool {
 	return slices.ContainsFunc(members, func(m replication.Member) bool { return m.Node == node })
 }
 
-func (s *Service) admit(ctx context.Context, a registry.Applicant) (*registry.Registry, error) {
+func (s *Service) admit(ctx context.Context, a members.Applicant) (*members.Registry, error) {
 	// A member that restarts needs the addresses most when the metadata has no leader without it.
 	if known := s.config.Replication.Registry(); known.Find(a.Node).Address == a.Address && known.State(a.Node).Votes() {
 		return known, nil
 	}
-	return s.change(ctx, func(view *meta.View, next *registry.Registry) error {
+	return s.change(ctx, func(view *meta.View, next *members.Registry) error {
 		if a.Level < view.Level() {
-			return registry.Refuse("the cluster is at feature level %d, and this release knows %d; install the cluster's release", view.Level(), a.Level)
+			return members.Refuse("the cluster is at feature level %d, and this release knows %d; install the cluster's release", view.Level(), a.Level)
 		}
 		broker := view.Broker(a.Node)
 		return next.Admit(a, broker != nil && broker.Incarnation == a.Incarnation)
@@ -136,12 +136,12 @@ func (s *Service) admit(ctx context.Context, a registry.Applicant) (*registry.Re
 // Remove begins to remove a node, whether it runs or not. It refuses if the other nodes could not
 // carry on without it.
 func (s *Service) Remove(ctx context.Context, node int32) error {
-	return s.changeNode(ctx, node, func(view *meta.View, next *registry.Registry) error {
+	return s.changeNode(ctx, node, func(view *meta.View, next *members.Registry) error {
 		if next.State(node).IsGoing() {
 			return nil
 		}
 		voted := next.State(node).Votes()
-		next.SetState(node, registry.Leaving)
+		next.SetState(node, members.Leaving)
 		err := s.config.Replication.CheckRemoval(func(n int32) bool { return next.State(n).IsGoing() })
 		if errors.Is(err, replication.ErrNotReady) {
 			err = fmt.Errorf("%w: %w", err, apierr.ErrLeaderNotAvailable)
@@ -151,10 +151,10 @@ func (s *Service) Remove(ctx context.Context, node int32) error {
 		}
 		for topic := range view.Topics() {
 			if needed := view.RequiredReplicas(topic); needed > next.Voters() {
-				if slices.ContainsFunc(next.Nodes, func(n registry.Node) bool { return n.State == registry.Joining }) {
-					return registry.Refuse("too few nodes would remain while another one is joining; wait until 'stela cluster status' shows it as active")
+				if slices.ContainsFunc(next.Nodes, func(n members.Node) bool { return n.State == members.Joining }) {
+					return members.Refuse("too few nodes would remain while another one is joining; wait until 'stela cluster status' shows it as active")
 				}
-				return registry.Refuse("topic %s has min.insync.replicas=%d, and %d nodes would remain; lower it first", topic.Name, needed, next.Voters())
+				return members.Refuse("topic %s has min.insync.replicas=%d, and %d nodes would remain; lower it first", topic.Name, needed, next.Voters())
 			}
 		}
 		return nil
@@ -163,13 +163,13 @@ func (s *Service) Remove(ctx context.Context, node int32) error {
 
 // Drain makes a node hand over the leadership of its shards, until Resume.
 func (s *Service) Drain(ctx context.Context, node int32) error {
-	return s.changeNode(ctx, node, func(_ *meta.View, next *registry.Registry) error {
+	return s.changeNode(ctx, node, func(_ *meta.View, next *members.Registry) error {
 		if state := next.State(node); !state.Votes() {
-			return registry.Refuse("node %d is %s, and only an active node can be drained", node, state)
+			return members.Refuse("node %d is %s, and only an active node can be drained", node, state)
 		}
-		next.SetState(node, registry.Draining)
-		if !slices.ContainsFunc(next.Nodes, func(n registry.Node) bool { return n.State == registry.Active }) {
-			return registry.Refuse("no other node could lead; let one join, or resume one that is draining")
+		next.SetState(node, members.Draining)
+		if !slices.ContainsFunc(next.Nodes, func(n members.Node) bool { return n.State == members.Active }) {
+			return members.Refuse("no other node could lead; let one join, or resume one that is draining")
 		}
 		return nil
 	})
@@ -177,23 +177,23 @@ func (s *Service) Drain(ctx context.Context, node int32) error {
 
 // Resume lets a drained node lead again.
 func (s *Service) Resume(ctx context.Context, node int32) error {
-	return s.changeNode(ctx, node, func(_ *meta.View, next *registry.Registry) error {
+	return s.changeNode(ctx, node, func(_ *meta.View, next *members.Registry) error {
 		switch state := next.State(node); {
 		case state.IsGoing():
-			return registry.Refuse("node %d is %s, which cannot be undone; let it join with a new number", node, state)
-		case state == registry.Draining:
-			next.SetState(node, registry.Active)
+			return members.Refuse("node %d is %s, which cannot be undone; let it join with a new number", node, state)
+		case state == members.Draining:
+			next.SetState(node, members.Active)
 		}
 		return nil
 	})
 }
 
 // changeNode is change for an operator's request about a node that must exist.
-func (s *Service) changeNode(ctx context.Context, node int32, edit func(*meta.View, *registry.Registry) error) error {
+func (s *Service) changeNode(ctx context.Context, node int32, edit func(*meta.View, *members.Registry) error) error {
 	if s.config.Address == "" && node == s.config.Node {
-		return registry.Refuse("node %d is the only node; restart it with --raft and let others join first", node)
+		return members.Refuse("node %d is the only node; restart it with --raft and let others join first", node)
 	}
-	_, err := s.change(ctx, func(view *meta.View, next *registry.Registry) error {
+	_, err := s.change(ctx, func(view *meta.View, next *members.Registry) error {
 		// A node that was dropped from the configuration still has its votes.
 		if next.Find(node).State == "" && !isMember(s.config.Replication.Group(record.Metadata).Members(), node) {
 			return fmt.Errorf("node %d: %w; the nodes are %v", node, ErrUnknownNode, s.config.Replication.Nodes())

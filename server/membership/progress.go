@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
@@ -35,7 +35,7 @@ func (s *Service) commitProgress(ctx context.Context) bool {
 	if view := s.config.Metadata.View(); !view.Supports(meta.NodeRegistry) || !s.hasProgress(view) {
 		return false
 	}
-	_, err := s.change(ctx, func(_ *meta.View, next *registry.Registry) error {
+	_, err := s.change(ctx, func(_ *meta.View, next *members.Registry) error {
 		s.recordProgress(next)
 		return nil
 	})
@@ -67,7 +67,7 @@ func (s *Service) isController() bool {
 
 // recordProgress completes the joins and removals that all shards have carried out, and adds a shard if
 // there are fewer than nodes.
-func (s *Service) recordProgress(next *registry.Registry) {
+func (s *Service) recordProgress(next *members.Registry) {
 	node := s.config.Replication
 	// A shard that this node has not started yet may need a leaving node as a founder.
 	if !s.isController() || node.Shards() < next.LastShard() {
@@ -75,48 +75,48 @@ func (s *Service) recordProgress(next *registry.Registry) {
 	}
 	var shards [][]replication.Member
 	for number := range record.Shard(node.Shards() + 1) {
-		members := node.Group(number).Members()
-		if members == nil {
+		ofShard := node.Group(number).Members()
+		if ofShard == nil {
 			return
 		}
-		shards = append(shards, members)
+		shards = append(shards, ofShard)
 	}
 	settled := true
 	for _, n := range slices.Clone(next.Nodes) {
 		switch {
-		case n.State == registry.Joining && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return !hasVote(m, n.Node) }):
-			next.SetState(n.Node, registry.Active)
+		case n.State == members.Joining && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return !hasVote(m, n.Node) }):
+			next.SetState(n.Node, members.Active)
 			// A second node can lose its votes until this is committed, and a shard that it was to found would have no majority.
 			settled = settled && next.Voters() > 2
-		case n.State == registry.Leaving && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return isMember(m, n.Node) }):
-			next.SetState(n.Node, registry.Removed)
-		case n.State == registry.Leaving:
+		case n.State == members.Leaving && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return isMember(m, n.Node) }):
+			next.SetState(n.Node, members.Removed)
+		case n.State == members.Leaving:
 			settled = false
 		}
 	}
 	if settled && node.HasGrown() && node.Shards() < min(next.Voters(), s.config.MaxShards) {
-		next.Shards = append(next.Shards, registry.Shard{Number: node.Shards() + 1, Founders: s.founders(shards[record.Metadata])})
+		next.Shards = append(next.Shards, members.Shard{Number: node.Shards() + 1, Founders: s.founders(shards[record.Metadata])})
 	}
 }
 
-// founders returns the voters among the members, beginning with the one that leads the fewest shards.
-func (s *Service) founders(members []replication.Member) (founders []registry.Founder) {
+// founders returns the voters among the candidates, beginning with the one that leads the fewest shards.
+func (s *Service) founders(candidates []replication.Member) (founders []members.Founder) {
 	leads := map[int32]int{}
 	for number := range s.config.Replication.Shards() {
 		leads[s.config.Replication.Group(record.Shard(number+1)).Leader().Node]++
 	}
-	for _, m := range members {
+	for _, m := range candidates {
 		if m.Voter {
-			founders = append(founders, registry.Founder(m.Peer))
+			founders = append(founders, members.Founder(m.Peer))
 		}
 	}
-	slices.SortFunc(founders, func(a, b registry.Founder) int { return cmp.Or(leads[a.Node]-leads[b.Node], int(b.Node-a.Node)) })
+	slices.SortFunc(founders, func(a, b members.Founder) int { return cmp.Or(leads[a.Node]-leads[b.Node], int(b.Node-a.Node)) })
 	return founders
 }
 
 // A NodeStatus says how far a node is in joining, draining or leaving.
 type NodeStatus struct {
-	registry.Node
+	members.Node
 	Votes int // in how many shards it has a vote, counting the metadata
 	Leads int // how many shards it leads, counting the metadata
 }
@@ -126,7 +126,7 @@ func (s *Service) Status() []NodeStatus {
 	node := s.config.Replication
 	var all []NodeStatus
 	for _, number := range node.Nodes() {
-		status := NodeStatus{Node: registry.Node{Node: number, Address: node.Addresses()[number], State: node.Registry().State(number)}}
+		status := NodeStatus{Node: members.Node{Node: number, Address: node.Addresses()[number], State: node.Registry().State(number)}}
 		for shard := range record.Shard(node.Shards() + 1) {
 			g := node.Group(shard)
 			if g.HasVote(number) {
@@ -136,8 +136,8 @@ func (s *Service) Status() []NodeStatus {
 				status.Leads++
 			}
 		}
-		if status.State == registry.Active && status.Votes == 0 && node.Group(record.Metadata).Members() != nil {
-			status.State = registry.Joining // It has to catch up before it counts, whatever the registry says.
+		if status.State == members.Active && status.Votes == 0 && node.Group(record.Metadata).Members() != nil {
+			status.State = members.Joining // It has to catch up before it counts, whatever the registry says.
 		}
 		all = append(all, status)
 	}

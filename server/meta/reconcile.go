@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -18,8 +18,8 @@ type Usage struct {
 	Converted       []record.Partition // whose topics became event stores
 	Tiered          []record.Partition // that have had slices
 
-	Registry *registry.Registry // replaces the registry of nodes, unless it is nil
-	Restore  *Restore           // is recorded and pauses retention, unless it is nil
+	Registry *members.Registry // replaces the registry of nodes, unless it is nil
+	Restore  *Restore          // is recorded and pauses retention, unless it is nil
 }
 
 // Reconcile makes the metadata of a stopped node agree with its data shards, and calls changed as

@@ -6,20 +6,20 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 )
 
 // ReplaceRegistry replaces the registry of nodes. It fails with ErrInvalidRequest unless the new one
 // has the next revision, so that concurrent changes do not undo each other. The response is nil.
 type ReplaceRegistry struct {
-	Registry *registry.Registry
+	Registry *members.Registry
 }
 
 func (*ReplaceRegistry) isRequest() {}
 
 // Registry returns the registry of nodes, which is empty until the nodes change for the first time.
-func (v *View) Registry() *registry.Registry { return v.registry }
+func (v *View) Registry() *members.Registry { return v.registry }
 
 // NodeCount returns how many nodes have a vote and a replica of every shard.
 func (v *View) NodeCount() int {
@@ -36,7 +36,7 @@ func (m *StateMachine) replaceRegistry(r *ReplaceRegistry) ([][]byte, Response, 
 	return [][]byte{registryRecord(r.Registry)}, nil, nil
 }
 
-func registryRecord(r *registry.Registry) []byte {
+func registryRecord(r *members.Registry) []byte {
 	return append([]byte{recordRegistry}, r.Encode()...)
 }
 
@@ -47,7 +47,7 @@ func (v *View) replayRegistry(d *decoder, changed func(key, value []byte)) error
 	}
 	changed([]byte{rowRegistry}, v.registry.Encode())
 	v.brokers = slices.DeleteFunc(slices.Clone(v.brokers), func(b *Broker) bool {
-		if v.registry.State(b.Node) != registry.Removed {
+		if v.registry.State(b.Node) != members.Removed {
 			return false
 		}
 		changed(nodeKey(rowBroker, b.Node), nil)
@@ -60,7 +60,7 @@ func (v *View) replayRegistry(d *decoder, changed func(key, value []byte)) error
 }
 
 func (v *View) loadRegistry(d *decoder) (err error) {
-	if v.registry, err = registry.Decode(d.Bytes(len(d.Remaining()))); err != nil {
+	if v.registry, err = members.Decode(d.Bytes(len(d.Remaining()))); err != nil {
 		return fmt.Errorf("%w: %w", err, record.ErrCorrupt)
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 )
 
 // producerIDBlock is how many producer ids a broker allocates at once.
@@ -83,7 +83,7 @@ func (m *StateMachine) checkRequestSize(count int, what string) error {
 
 func (m *StateMachine) registerBroker(r *RegisterBroker) ([][]byte, Response, error) {
 	b := &r.Broker
-	if b.Node < 0 || m.view.registry.State(b.Node) == registry.Removed {
+	if b.Node < 0 || m.view.registry.State(b.Node) == members.Removed {
 		return nil, nil, fmt.Errorf("broker number %d: %w", b.Node, ErrInvalidRequest)
 	}
 	for _, l := range b.Listeners {

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/history"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 )
@@ -27,7 +27,7 @@ type View struct {
 	brokers  []*Broker                   // sorted by number
 	settings map[int32]map[string]string // of brokers, by node; allNodes for all
 
-	registry *registry.Registry
+	registry *members.Registry
 	restores []Restore
 	tierID   string
 	lineage  history.Lineage // changes only while the node is stopped
@@ -56,7 +56,7 @@ type partitionRange struct {
 }
 
 func newView(config *Config) *View {
-	v := &View{config: config, access: &access.Rules{}, registry: &registry.Registry{}}
+	v := &View{config: config, access: &access.Rules{}, registry: &members.Registry{}}
 	v.defaultGroup = &Group{Options: v.groupOptions(nil)}
 	return v
 }

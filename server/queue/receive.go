@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/subscription"

@@ -18,7 +18,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
@@ -43,7 +43,7 @@ type Config struct {
 	// Intact says that the node was alone and that no file is missing.
 	Intact bool
 	// Registry replaces the registry of nodes, unless it is nil.
-	Registry *registry.Registry
+	Registry *members.Registry
 	// TierID identifies the tier, which the metadata may not know yet.
 	TierID string
 	// LostSlices have no usable object in the tier.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
@@ -75,7 +75,7 @@ func (r *Restored) MayHave(topic *meta.Topic, key []byte, before int64) (bool, e
 
 // Finish makes the index that of a new cluster with one node. It repeats all erasures, because the backup
 // has the entries from before them.
-func (r *Restored) Finish(nodes *registry.Registry, restore meta.Restore) error {
+func (r *Restored) Finish(nodes *members.Registry, restore meta.Restore) error {
 	for shard := range r.shards {
 		err := r.update(func(batch *index.Batch) error {
 			return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, value []byte) error {

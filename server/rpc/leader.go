@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/internal/patience"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/internal/patience"
 )
 
 const (

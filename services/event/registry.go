@@ -3,7 +3,7 @@ package event
 import (
 	"fmt"
 
-	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // EventType implements Event.

@@ -9,9 +9,9 @@ import (
 	"strconv"
 
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )

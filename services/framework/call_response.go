@@ -6,9 +6,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/state"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )

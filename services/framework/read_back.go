@@ -6,7 +6,7 @@ import (
 	"reflect"
 
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // firstLoss compares a value with what its JSON has decoded to, and returns the path of the first

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"

@@ -14,8 +14,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/history"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"

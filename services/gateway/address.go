@@ -10,10 +10,10 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/web"
 )
 

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/charset"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // DefaultPaymentTimeout is the default time after which an unpaid order is cancelled.

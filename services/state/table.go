@@ -6,7 +6,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // ErrRow is wrapped when a row has no JSON or does not match the table's type. It is not an error of the database.

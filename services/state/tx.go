@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/panics"
 )
 

@@ -15,11 +15,11 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/redact"
 	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // defaultTimeout bounds a call whose context has no deadline.

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 const (

@@ -83,7 +83,7 @@ func buildAuction(t *testing.T, tree string) string {
 		t.Fatal(err)
 	}
 	program := filepath.Join(dir, "auction")
-	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-tags=grpcnotrace", "-o", program, filepath.Join(dir, "main.go"))
+	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-tags=grpcnotrace,minimal", "-o", program, filepath.Join(dir, "main.go"))
 	build.Dir, build.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the auction in %s: %v\n%s", tree, err, out)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -208,7 +208,7 @@ func (o *carelessOperator) abandonJoin(ctx context.Context) error {
 	c.end(m.id, o.random)
 	time.Sleep(noticedWithin)
 	// After a complete join, one of two nodes is no majority, so the operator has to start the other one.
-	if len(c.machines) > 2 || o.status(ctx, m).Role != registry.Active {
+	if len(c.machines) > 2 || o.status(ctx, m).Role != members.Active {
 		c.retire(m)
 	}
 	if err := c.Boot(m.id); err != nil {

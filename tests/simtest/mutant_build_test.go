@@ -113,7 +113,7 @@ func buildTests(t *testing.T, directory, pkg string, sources map[string]string) 
 		t.Fatal(err)
 	}
 	binary := filepath.Join(directory, "mutant.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags", "grpcnotrace,synctests", "-overlay", write("overlay.json", overlay), "-o", binary, pkg)
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-tags", "grpcnotrace,minimal,synctests", "-overlay", write("overlay.json", overlay), "-o", binary, pkg)
 	build.Dir = filepath.Join("..", "..")
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s with mutants: %v\n%s", pkg, err, output)

@@ -66,19 +66,19 @@ var mutants = []mutant{
 		name: "services: an instance ignores a stored route", file: "services/internal/routing/block.go",
 		from: "in.Streams, in.Failure = streams, nil",
 		to:   "_ = streams",
-		test: "./services TestWalletsChangeStreamsUnderFaults",
+		test: "./services/framework TestWalletsChangeStreamsUnderFaults",
 	},
 	{
 		name: "services: a rule ends before its leases", file: "services/internal/routing/plans.go",
 		from: "notice = lease + time.Second",
 		to:   "notice = time.Duration(0)",
-		test: "./services TestWalletsChangeStreamsUnderFaults",
+		test: "./services/framework TestWalletsChangeStreamsUnderFaults",
 	},
 	{
 		name: "services: inputs from before the routes are decided on again", file: "services/framework/migration_moved.go",
 		from: "t.moved = movedInputs{moved, end}",
 		to:   "",
-		test: "./services TestWalletsKeepTheStreamsOfInputsWithoutRoutes",
+		test: "./services/framework TestWalletsKeepTheStreamsOfInputsWithoutRoutes",
 	},
 	{
 		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",

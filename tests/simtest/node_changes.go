@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 )
 
 // changedWithin limits one change of the nodes, including the faults that delay it.
@@ -53,12 +53,12 @@ func (o *operator) changeNodes(ctx context.Context) error {
 // maintain drains a node and resumes it.
 func (o *operator) maintain(ctx context.Context, m *machine) error {
 	err := o.change(ctx, "drain", m.id, func(ctx context.Context) error { return o.request(ctx, http.MethodPut, m.id, "/drain") },
-		func(s nodesStatus) bool { return s.find(m.id).Role == registry.Draining && s.find(m.id).Leads == 0 })
+		func(s nodesStatus) bool { return s.find(m.id).Role == members.Draining && s.find(m.id).Leads == 0 })
 	if err != nil {
 		return err
 	}
 	return o.change(ctx, "resume", m.id, func(ctx context.Context) error { return o.request(ctx, http.MethodDelete, m.id, "/drain") },
-		func(s nodesStatus) bool { return s.find(m.id).Role == registry.Active })
+		func(s nodesStatus) bool { return s.find(m.id).Role == members.Active })
 }
 
 // replace gives a machine a new node, while spare machines stand in. The old node may be dead by then.
@@ -110,7 +110,7 @@ func (o *operator) join(ctx context.Context, m *machine) error {
 	}
 	return o.change(ctx, "join", m.id, func(context.Context) error { return nil }, func(s nodesStatus) bool {
 		o.cluster.addedShards = max(o.cluster.addedShards, s.Shards-1-o.cluster.shards)
-		return s.find(m.id).Role == registry.Active && s.find(m.id).Votes == s.Shards && s.Shards > len(s.Nodes)
+		return s.find(m.id).Role == members.Active && s.find(m.id).Votes == s.Shards && s.Shards > len(s.Nodes)
 	})
 }
 
@@ -180,7 +180,7 @@ func (o *operator) disturb() error {
 
 type nodeStatus struct {
 	Node         int32
-	Role         registry.State
+	Role         members.State
 	Votes, Leads int
 }
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/internal/fetchgap"
+	"github.com/stela-db/stela/cmd/internal/fetchgap"
 )
 
 // A startPosition says where reading starts in each partition.

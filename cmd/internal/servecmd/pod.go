@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/pod"
 	"github.com/stela-db/stela/cmd/internal/securitycmd"
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/timerslack"
 	"github.com/stela-db/stela/server"
@@ -125,7 +125,7 @@ func (c *serve) setPodRack(ctx context.Context, p *pod.Pod, configs map[string]s
 }
 
 func isRemoval(err error) bool {
-	return errors.Is(err, server.ErrRemoved) || errors.Is(err, registry.ErrRetired)
+	return errors.Is(err, server.ErrRemoved) || errors.Is(err, members.ErrRetired)
 }
 
 func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config) error {

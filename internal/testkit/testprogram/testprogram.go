@@ -53,7 +53,7 @@ func buildThisTree(dir string) error {
 
 // Build builds stela and shop from a source tree into a directory, with the flags of a release.
 func Build(tree, dir string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-tags=grpcnotrace", "-o", dir+string(filepath.Separator), "./cmd/stela", "./cmd/shop")
+	cmd := exec.Command("go", "build", "-trimpath", "-tags=grpcnotrace,minimal", "-o", dir+string(filepath.Separator), "./cmd/stela", "./cmd/shop")
 	cmd.Dir = tree
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

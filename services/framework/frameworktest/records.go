@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // storedRecord returns an event in the form that the server gives it.

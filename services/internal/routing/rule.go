@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/fastjson"
 )
 
 // ErrNoKey says that a record lacks the key that should name its stream.

@@ -1,0 +1,2 @@
+// Package shop tests the example shop as a whole: its services together, on a node in the test's process.
+package shop
