@@ -29,6 +29,7 @@ type Pipes struct {
 	conns     map[*pipeConn]struct{}
 	blocked   map[[2]string]bool // from, to
 	latency   time.Duration
+	links     map[[2]string]*linkState // from, to
 	nextPort  int
 	changed   chan struct{} // closed and replaced when blocked changes
 }
@@ -39,6 +40,7 @@ func NewPipes() *Pipes {
 		listeners: map[string]*pipeListener{},
 		conns:     map[*pipeConn]struct{}{},
 		blocked:   map[[2]string]bool{},
+		links:     map[[2]string]*linkState{},
 		nextPort:  40000,
 		changed:   make(chan struct{}),
 	}
@@ -52,7 +54,7 @@ func (p *Pipes) Host(name string) Network {
 	}
 }
 
-// SetLatency delays everything that is sent from now on.
+// SetLatency delays everything that is sent from now on, except between hosts that have a Link.
 func (p *Pipes) SetLatency(latency time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,6 +161,14 @@ func (p *Pipes) dial(ctx context.Context, from, address string) (net.Conn, error
 		}
 		select {
 		case <-changed:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("connect to %s: %w", address, os.ErrDeadlineExceeded)
+		}
+	}
+	link := p.link(from, to)
+	if link != nil {
+		select {
+		case <-time.After(link.RoundTrip):
 		case <-ctx.Done():
 			return nil, fmt.Errorf("connect to %s: %w", address, os.ErrDeadlineExceeded)
 		}
@@ -270,12 +280,15 @@ func (c *pipeConn) SetWriteDeadline(t time.Time) error {
 type pipeBuffer struct {
 	pipes    *Pipes
 	from, to string
+	link     *linkState // nil without one
+	limit    int        // of size
 
 	mu            sync.Mutex // guards what follows
 	chunks        []chunk
-	size          int
-	closed        bool  // by the writer: the reader gets what is left, then EOF
-	broken        error // the error that both sides get at once
+	size          int       // bytes that were written, and are neither read nor, on a link, acknowledged
+	receipts      []receipt // on their way to the writer, oldest first
+	closed        bool      // by the writer: the reader gets what is left, then EOF
+	broken        error     // the error that both sides get at once
 	readDeadline  time.Time
 	writeDeadline time.Time
 	changed       chan struct{} // closed at the next change; nil if nobody waits
@@ -286,8 +299,13 @@ type chunk struct {
 	at    time.Time // when it arrives
 }
 
+// newPipeBuffer needs p.mu to be held.
 func newPipeBuffer(p *Pipes, from, to string) *pipeBuffer {
-	return &pipeBuffer{pipes: p, from: from, to: to}
+	buffer := &pipeBuffer{pipes: p, from: from, to: to, link: p.links[[2]string{from, to}], limit: pipeBufferBytes}
+	if buffer.link != nil {
+		buffer.limit = buffer.link.BufferBytes
+	}
+	return buffer
 }
 
 func (p *pipeBuffer) notify() {
@@ -324,7 +342,7 @@ func (p *pipeBuffer) setWriteDeadline(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writeDeadline = t
-	if p.size >= pipeBufferBytes { // Otherwise no writer waits.
+	if p.size >= p.limit { // Otherwise no writer waits.
 		p.notify()
 	}
 }
@@ -394,7 +412,7 @@ func (p *pipeBuffer) next(take func(arrived []byte) int) (int, error) {
 			if c := &p.chunks[0]; !time.Now().Before(c.at) {
 				n := take(c.bytes)
 				c.bytes = c.bytes[n:]
-				p.size -= n
+				p.acknowledge(n)
 				if len(c.bytes) == 0 {
 					*c = chunk{} // frees its bytes
 					p.chunks = p.chunks[1:]
@@ -415,8 +433,9 @@ func (p *pipeBuffer) write(b []byte) (int, error) {
 	defer p.mu.Unlock()
 	written := 0
 	for len(b) > 0 {
+		nextReceipt := p.takeReceipts()
 		switch {
-		case errors.Is(p.broken, net.ErrClosed) && p.size < pipeBufferBytes:
+		case errors.Is(p.broken, net.ErrClosed) && p.size < p.limit:
 			// The reader has closed. As with TCP, the writer is not told yet, but gets an error when it
 			// reads.
 			p.size += len(b)
@@ -427,19 +446,16 @@ func (p *pipeBuffer) write(b []byte) (int, error) {
 			return written, net.ErrClosed
 		case deadlineExceeded(p.writeDeadline):
 			return written, os.ErrDeadlineExceeded
-		case p.size < pipeBufferBytes:
-			n := min(len(b), pipeBufferBytes-p.size)
-			p.pipes.mu.Lock()
-			at := time.Now().Add(p.pipes.latency)
-			p.pipes.mu.Unlock()
-			p.chunks = append(p.chunks, chunk{append([]byte(nil), b[:n]...), at})
+		case p.size < p.limit:
+			n := min(len(b), p.limit-p.size)
+			p.chunks = append(p.chunks, chunk{append([]byte(nil), b[:n]...), p.pipes.transmit(p.link, n)})
 			p.size += n
 			written += n
 			b = b[n:]
 			p.notify()
 			continue
 		}
-		p.wait(nil, p.writeDeadline)
+		p.wait(nil, p.writeDeadline, nextReceipt)
 	}
 	return written, nil
 }

@@ -91,3 +91,30 @@ func TestPipesLatency(t *testing.T) {
 		}
 	})
 }
+
+// The narrower of the bandwidth and of one buffer per round trip limits a transfer.
+func TestPipesLink(t *testing.T) {
+	const roundTrip, size = 100 * time.Millisecond, 4_000_000
+	for _, test := range []struct {
+		link network.Link
+		want time.Duration
+	}{
+		{network.Link{RoundTrip: roundTrip, BytesPerSecond: 1_000_000, BufferBytes: size}, 4*time.Second + roundTrip/2},
+		{network.Link{RoundTrip: roundTrip, BytesPerSecond: 1 << 30, BufferBytes: size / 10}, 9*roundTrip + roundTrip/2},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			pipes, start := network.NewPipes(), time.Now()
+			pipes.SetLink("a", "b", test.link)
+			near, far := pair(t, pipes)
+			if took := time.Since(start); took != roundTrip {
+				t.Errorf("connected after %v", took)
+			}
+			start = time.Now()
+			go func() { _, _ = near.Write(make([]byte, size)) }()
+			_, err := io.CopyN(io.Discard, far, size)
+			if took := time.Since(start); err != nil || took.Round(10*time.Millisecond) != test.want {
+				t.Errorf("%+v: arrived after %v, want %v: %v", test.link, took, test.want, err)
+			}
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,8 @@ type Cluster struct {
 	recentBytes        int64
 	heartbeat          time.Duration // 0 for the default
 	logger             *slog.Logger
+
+	regions map[string]string // of each host; nil without regions
 
 	addedShards     int          // for the nodes that have joined
 	store           *objectStore // nil without a continuous backup
@@ -239,7 +242,7 @@ func (c *Cluster) bootOnce(id int32) error {
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
 		RecentBytes: c.recentBytes, Clock: m.now, Tier: tierOf(storeClient{c.tier, host, process}),
 		Timing:        server.Timing{Heartbeat: c.heartbeat},
-		BrokerConfigs: map[string]string{"broker.rack": rackOf(id)},
+		BrokerConfigs: map[string]string{"broker.rack": c.rackOf(id)},
 		Fatal: func(err error) {
 			if !m.expectFailure.Load() && !process.hasExited() {
 				c.problem("node %d ended itself: %v", id, err)
@@ -482,7 +485,7 @@ func (c *Cluster) StopAll() error {
 
 // NewWorkload returns a workload for this cluster.
 func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
-	w := &Workload{history: history, seed: seed, tierConfigs: c.tierConfigs, network: c.Pipes.Host(clientHost)}
+	w := &Workload{history: history, seed: seed, tierConfigs: c.tierConfigs, network: c.Pipes.Host(clientHost), followerRack: c.rackOf(2)}
 	for _, m := range c.machines {
 		w.brokers = append(w.brokers, fmt.Sprintf("%s:%d", hostOf(m.id), kafkaPort))
 		w.httpAddresses = append(w.httpAddresses, fmt.Sprintf("%s:%d", hostOf(m.id), httpPort))
@@ -492,4 +495,6 @@ func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
 	return w
 }
 
-func rackOf(node int32) string { return fmt.Sprint("rack-", node) }
+func (c *Cluster) rackOf(node int32) string {
+	return cmp.Or(c.regionOf(node), fmt.Sprint("rack-", node))
+}

@@ -72,6 +72,9 @@
 // beside the original (careless_tier.go), a backup's store that fails in part (backup_drills.go), or a restart while
 // a job is delayed (queue_drills.go). tier_capacity.go writes ten times the size of the disks.
 //
+// With the name "regions", the nodes are in two or three regions that are 60 ms apart, with a limited bandwidth and TCP's
+// buffers (regions.go). A region can also lose its power, go silent, or be cut off from the others.
+//
 // The scenario "link" migrates topics from a second cluster with transactions, compaction, trims and power failures
 // (link.go). Links are killed and doubled, the target has the faults above, and promotions come at random times.
 //

@@ -72,6 +72,7 @@ func (o *operator) replace(ctx context.Context, m *machine, spares int32) error 
 	for i := range spares {
 		spare := &machine{id: int32(permanent) + 1 + i, disk: NewDisk()}
 		spare.disk.direct = m.disk.direct
+		c.place(hostOf(spare.id), c.regionOf(m.id))
 		c.machines = append(c.machines, spare)
 		if err := o.join(ctx, spare); err != nil {
 			return err

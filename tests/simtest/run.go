@@ -80,7 +80,13 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 		Result: &Result{Seed: seed, Faults: map[string]int{}, Tier: map[string]int{}},
 		random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), progress: progress,
 	}
-	r.cluster = NewCluster(3, 1+r.random.IntN(2), logger)
+	shards := 1 + r.random.IntN(2)
+	if slices.Contains(names, withRegions) || slices.ContainsFunc(names, isRegionFault) {
+		r.logEvent("the regions have %v nodes", layoutOf(seed))
+		r.cluster = newRegionalCluster(layoutOf(seed), shards, logger)
+	} else {
+		r.cluster = NewCluster(3, shards, logger)
+	}
 	r.configure()
 	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !isScenario(name) }) {
 		r.runScenarios(ctx, names)
@@ -121,7 +127,12 @@ func (r *run) configure() {
 // simulate runs the episodes, and then the restores.
 func (r *run) simulate(ctx context.Context, names []string) {
 	seed, logger := r.Seed, r.cluster.logger
-	isNamed := func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
+	isNamed := func(name string) bool {
+		if slices.Equal(names, []string{withRegions}) { // The careless restore has a cluster of its own, without regions.
+			return name != withCarelessRestore
+		}
+		return len(names) == 0 || slices.Contains(names, name)
+	}
 	if isNamed(withBackups) || isNamed(withCarelessStore) {
 		r.backups = r.backUp()
 		if isNamed(withCarelessStore) {
@@ -131,9 +142,13 @@ func (r *run) simulate(ctx context.Context, names []string) {
 	if isNamed(withNodeChanges) {
 		r.operator = &operator{run: r, cluster: r.cluster, random: rand.New(rand.NewPCG(seed, 500))}
 	}
-	kinds := slices.DeleteFunc(faults(), func(f fault) bool { return !isNamed(f.name) })
+	all := faults()
+	if r.cluster.regions != nil { // They get about a third of the episodes.
+		all = append(all, slices.Repeat(regionFaults(), 4)...)
+	}
+	kinds := slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return !isNamed(f.name) })
 	if len(kinds) == 0 {
-		kinds = faults()
+		kinds = all
 	}
 	err := r.runEpisodes(ctx, kinds)
 	r.Violations = append(r.Violations, r.cluster.Problems()...)

@@ -53,6 +53,7 @@ type Workload struct {
 	seed          uint64
 	busy          atomic.Bool
 	cleaned       []*cleanedQueue
+	followerRack  string            // that of node 2
 	tierConfigs   map[string]string // nil without a tier
 }
 
@@ -201,7 +202,7 @@ func (w *Workload) produce(ctx context.Context, name string, started func()) {
 
 // follow reads all partitions from the beginning, from node 2 where it can.
 func (w *Workload) follow(ctx context.Context, name string) {
-	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()), kgo.FetchMaxWait(5*time.Second), kgo.Rack(rackOf(2)))...)
+	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()), kgo.FetchMaxWait(5*time.Second), kgo.Rack(w.followerRack))...)
 	if err != nil {
 		panic("BUG: " + err.Error())
 	}
