@@ -8,10 +8,13 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/election"
 )
 
 // A Topic describes a topic to create.
@@ -176,13 +179,16 @@ func (c *Client) StartOffsets(ctx context.Context, topics ...string) (Offsets, e
 	return c.offsets(ctx, (*kadm.Client).ListStartOffsets, topics)
 }
 
+// electionTimeout bounds the wait for the successor of a partition's leader, which takes about a second at most.
+const electionTimeout = 5 * time.Second
+
 func (c *Client) offsets(ctx context.Context, list func(*kadm.Client, context.Context, ...string) (kadm.ListedOffsets, error), topics []string) (Offsets, error) {
 	admin, err := c.adminClient()
 	if err != nil {
 		return nil, err
 	}
 	var listed kadm.ListedOffsets
-	err = retryElection(ctx, func() (err error) {
+	err = election.Wait{Timeout: electionTimeout, Interval: metadataMinAge}.Retry(ctx, func() (err error) {
 		listed, err = list(admin, ctx, topics...)
 		return cmp.Or(err, listed.Error())
 	})

@@ -3,55 +3,20 @@ package command
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/election"
 )
 
 // leaderRetryInterval is the time between attempts while a leader is being replaced.
 const leaderRetryInterval = 100 * time.Millisecond
 
-// electionErrors are what a client meets between the end of a leader or coordinator and the start of its successor.
-var electionErrors = []error{
-	syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EHOSTUNREACH,
-	kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.OffsetNotAvailable,
-	kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress, kerr.NotCoordinator,
-}
-
-func isElection(err error) bool {
-	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && slices.ContainsFunc(shards.Errs, isUnknownBroker) {
-		return true
-	}
-	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || slices.ContainsFunc(electionErrors, func(e error) bool { return errors.Is(err, e) })
-}
-
-// isUnknownBroker reports whether one node has named a broker that another one has dropped from the metadata. franz-go does not
-// export that error.
-func isUnknownBroker(e kadm.ShardError) bool {
-	return e.Broker.NodeID < 0 && !errors.As(e.Err, new(*kerr.Error))
-}
-
 // RetryElection calls do again while it fails because a leader or coordinator is being replaced, for up to ResponseTimeout.
-// franz-go leaves these errors of administrative requests to its caller.
 func RetryElection(ctx context.Context, do func() error) error {
-	deadline := time.Now().Add(ResponseTimeout)
-	for {
-		err := do()
-		if !isElection(err) || time.Now().After(deadline) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(leaderRetryInterval):
-		}
-	}
+	return election.Wait{Timeout: ResponseTimeout, Interval: leaderRetryInterval, Connected: true}.Retry(ctx, do)
 }
 
 // GroupAdmin connects again until the coordinators of the groups answer: a client remembers

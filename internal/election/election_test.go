@@ -1,4 +1,4 @@
-package client
+package election
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
-func TestRetryElection(t *testing.T) {
+func TestRetry(t *testing.T) {
 	ofShard := func(err error) error { return &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: err}}} }
 	refused := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for _, test := range []struct {
@@ -24,13 +24,14 @@ func TestRetryElection(t *testing.T) {
 		{ofShard(kerr.LeaderNotAvailable), time.Second, nil},
 		{ofShard(refused), time.Second, nil},
 		{kerr.NotLeaderForPartition, time.Second, nil},
+		{kerr.OffsetNotAvailable, time.Second, nil},
 		{kerr.NotLeaderForPartition, time.Minute, kerr.NotLeaderForPartition},
 		{refused, time.Second, refused}, // no broker answers
 		{kerr.UnknownTopicOrPartition, time.Second, kerr.UnknownTopicOrPartition},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			end := time.Now().Add(test.duration)
-			err := retryElection(t.Context(), func() error {
+			err := Wait{Timeout: 5 * time.Second, Interval: time.Second / 4}.Retry(t.Context(), func() error {
 				if time.Now().Before(end) {
 					return test.err
 				}
