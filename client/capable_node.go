@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // ErrOldNode is wrapped by the error of a call that the nodes' release does not support. Tags and
@@ -105,12 +107,10 @@ func (c *Client) onCapableNode(ctx context.Context, timeout time.Duration, attem
 		if ctx.Err() == nil {
 			c.config.Logger.Warn("no node serves the request; retrying", "error", roundErr)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, wait) != nil {
 			return fmt.Errorf("%w (%w)", roundErr, context.Cause(ctx))
-		case <-time.After(wait):
-			backoff = min(2*backoff, maxBackoff)
 		}
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 

@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -258,12 +260,10 @@ func (c *Client) retryHTTP(ctx context.Context, try func(ctx context.Context, ad
 		if got.status == http.StatusTooManyRequests {
 			wait = max(wait, got.retryAfter())
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, wait) != nil {
 			return httpResponse{}, fmt.Errorf("%s after %d attempts: %w (%w)", address, attempt, err, context.Cause(ctx))
-		case <-time.After(wait):
-			backoff = min(2*backoff, maxBackoff)
 		}
+		backoff = min(2*backoff, maxBackoff)
 	}
 }
 

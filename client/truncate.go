@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // End stands for the version after a stream's newest event in Truncate and Erase.
@@ -147,10 +149,8 @@ func (s *Stream) AwaitErasure(ctx context.Context, progress func(Erasure)) error
 			reported = status.String()
 			progress(status)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, wait) != nil {
 			return fmt.Errorf("the erasure of %s stream %q is %s (%w)", s.topic, s.key, status, context.Cause(ctx))
-		case <-time.After(wait):
 		}
 	}
 }

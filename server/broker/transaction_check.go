@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/producers"
@@ -229,19 +230,13 @@ func (b *Broker) joinTransaction(ctx context.Context, id string, producer transa
 	if id == "" {
 		return 0, fmt.Errorf("batch without a transactional id: %w", apierr.ErrInvalidTransaction)
 	}
-	backoff := rpc.RetryBackoff
-	for {
+	for backoff := rpc.RetryBackoff; ; backoff *= 2 {
 		number, err := b.askCoordinator(ctx, id, producer, members, joins)
 		if !isRetriableJoin(err) {
 			return number, err
 		}
-		pause := time.NewTimer(backoff)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-			pause.Stop()
+		if sleep.For(ctx, backoff) != nil {
 			return 0, err
 		}
-		backoff *= 2
 	}
 }

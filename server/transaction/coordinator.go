@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -301,11 +302,6 @@ func (c *Coordinator) end(ctx context.Context, id string) {
 			return
 		}
 		c.config.Logger.Debug("transaction not ended yet", "id", id, "phase", s.Phase.String(), "error", err)
-		pause := time.NewTimer(backoff)
-		select {
-		case <-pause.C:
-		case <-ctx.Done():
-			pause.Stop()
-		}
+		_ = sleep.For(ctx, backoff) // The loop checks ctx.
 	}
 }

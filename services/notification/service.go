@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/web"
@@ -93,10 +94,8 @@ func (s *Service) keepWorking(ctx context.Context) {
 		if reason := reasonOf(err); s.setWaiting(reason) != reason {
 			s.config.Logger.Warn("no confirmations are sent for now", "reason", reason, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
