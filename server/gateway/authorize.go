@@ -13,74 +13,27 @@ import (
 	"github.com/stela-db/stela/server/apierr"
 )
 
-// A permission is what a client needs for a route.
+// A permission is what a client needs for a route. It is what Kafka's requests for the same thing need.
 type permission struct {
 	everybody bool // even those who would have to log in
 	operation access.Operation
 	resource  func(*httpserver.Request) access.Resource // nil: none, whoever is logged in may have it
 	// also checks whatever else can be decided without the body. It may be nil.
 	also func(*Server, *httpserver.Request) error
+	// readsTopics marks a route that has no resource, and returns events of the topics that the client may read.
+	readsTopics bool
 }
 
-// permissions are by the names of the routes. A route without one is refused to everybody once there is access control. What a
-// request needs is what Kafka's requests for the same need.
-var permissions = map[string]permission{
-	"live":            {everybody: true},
-	"ready":           {everybody: true}, // the reasons are for those who may describe the cluster
-	"metrics":         {operation: access.Describe, resource: theCluster},
-	"openapi":         {},
-	"access":          {},
-	"cluster":         {operation: access.Describe, resource: theCluster},
-	"topics":          {}, // it lists those that the client may describe
-	"stream_append":   {operation: access.Write, resource: topicOf},
-	"topic_append":    {operation: access.Write, resource: topicOf},
-	"stream_truncate": {operation: access.Delete, resource: topicOf},
-	"stream_erasure":  {operation: access.Describe, resource: topicOf},
-	"topic_read":      {operation: access.Read, resource: topicOf},
-	"stream_read":     {operation: access.Read, resource: topicOf},
-	"stream_replay":   {operation: access.Read, resource: topicOf},
-	"stream_list":     {operation: access.Read, resource: topicOf},
+var (
+	everybody = permission{everybody: true}
+	// anyUser is for responses that reveal nothing, or list only what the client may describe.
+	anyUser     = permission{}
+	queueWorker = permission{operation: access.Read, resource: topicOf, also: mayReadGroup}
+)
 
-	"records_read":  {operation: access.Read, resource: topicOf},
-	"records_write": {operation: access.Write, resource: topicOf},
-	"story":         {}, // It reads the topics that the client may read.
-
-	"queue_receive":     {operation: access.Read, resource: topicOf, also: mayReadGroup},
-	"queue_acknowledge": {operation: access.Read, resource: topicOf, also: mayReadGroup},
-	"queue_messages":    {operation: access.Read, resource: topicOf, also: mayReadGroup},
-	"queue_cancel":      {operation: access.Read, resource: topicOf, also: mayReadGroup},
-	"queues":            {}, // It lists those that the client may describe.
-	"queue_describe":    {operation: access.Describe, resource: groupOf},
-	"queue_declare":     {operation: access.Read, resource: groupOf}, // and Read on the topics; AlterConfigs for configs
-	"queue_delete":      {operation: access.Delete, resource: groupOf},
-	"queue_reset":       {operation: access.Read, resource: groupOf}, // and Read on the topic
-	"queue_redrive":     {operation: access.Read, resource: groupOf}, // and Read on the dead letters, Write on the topics
-
-	"topic_create":        {also: mayCreateSomeTopic}, // The name is in the body.
-	"topic_describe":      {operation: access.Describe, resource: topicOf},
-	"topic_alter":         {also: mayAlterTopic}, // What it needs depends on the body.
-	"topic_delete":        {operation: access.Delete, resource: topicOf},
-	"groups":              {}, // It lists those that the client may describe.
-	"group_describe":      {operation: access.Describe, resource: groupOf},
-	"group_delete":        {operation: access.Delete, resource: groupOf},
-	"group_reset_preview": {operation: access.Describe, resource: groupOf}, // and Describe on the topic
-	"group_offsets":       {operation: access.Read, resource: groupOf},     // and Read on the topic
-	"transactions":        {},                                              // It lists those that the client may describe.
-	"cluster_health":      {operation: access.Describe, resource: theCluster},
-	"nodes":               {operation: access.Describe, resource: theCluster},
-	"node_remove":         {operation: access.Alter, resource: theCluster},
-	"node_drain":          {operation: access.Alter, resource: theCluster},
-	"node_resume":         {operation: access.Alter, resource: theCluster},
-	"tier_verify":         {operation: access.Alter, resource: theCluster},
-	"backup":              {operation: access.Alter, resource: theCluster},
-	"tier_adopt":          {operation: access.Alter, resource: theCluster},
-	"tier_discard":        {operation: access.Alter, resource: theCluster},
-	"backup_adopt":        {operation: access.Alter, resource: theCluster},
-	"backup_forget":       {operation: access.Alter, resource: theCluster},
-	"access_self":         {},
-	"access_rules":        {operation: access.Describe, resource: theCluster},
-	"access_explanation":  {operation: access.Describe, resource: theCluster},
-}
+func onTopic(o access.Operation) permission   { return permission{operation: o, resource: topicOf} }
+func onGroup(o access.Operation) permission   { return permission{operation: o, resource: groupOf} }
+func onCluster(o access.Operation) permission { return permission{operation: o, resource: theCluster} }
 
 func mayReadGroup(s *Server, r *httpserver.Request) error {
 	return s.checkClient(r, access.Read, groupOf(r))
@@ -117,15 +70,11 @@ type clientKey struct{}
 type rulesKey struct{}
 
 // guard returns the handler of a route that asks first whether the client may have it. Without access control it is the handler itself.
-func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler {
+func (s *Server) guard(needed permission, next httpserver.Handler) httpserver.Handler {
 	if s.config.Access == nil {
 		return next
 	}
-	needed, known := permissions[name]
 	return func(r *httpserver.Request) error {
-		if !known {
-			return fmt.Errorf("route %s: %w", name, access.ErrDenied)
-		}
 		if needed.everybody {
 			return next(r)
 		}
@@ -138,7 +87,7 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if isRead := needed.operation == access.Read && (r.HTTP.IsGet() || r.HTTP.IsHead()) || name == "story"; !isRead {
+		if isRead := needed.operation == access.Read && (r.HTTP.IsGet() || r.HTTP.IsHead()) || needed.readsTopics; !isRead {
 			return err
 		}
 		if revoked := s.reauthorize(r, needed); revoked != nil {

@@ -73,7 +73,7 @@ func (s *Server) receive(r *httpserver.Request) error {
 	// The login or the permissions may have been revoked during the waits.
 	if !s.responseMemory.TryAcquire(held) && s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout) != nil {
 		err = outOfMemory("no memory for a response")
-	} else if err = cmp.Or(s.reauthorize(r, permissions["queue_receive"]), s.checkClient(r, access.Read, groupOf(r))); err != nil {
+	} else if err = cmp.Or(s.reauthorize(r, queueWorker), s.checkClient(r, access.Read, groupOf(r))); err != nil {
 		s.responseMemory.Release(held)
 	}
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"github.com/stela-db/stela/server/membership"
 )
 
-// addRoutes adds all routes.
+// addRoutes adds all routes, each with its name in the metrics and its permission. A handler checks the
+// permissions that depend on the query or the body, which the comments name.
 func (s *Server) addRoutes() {
-	serve := func(method, path, name string, handler httpserver.Handler) {
-		handler = s.forThisCluster(s.guard(name, s.withHistory(afterBody(handler))))
+	serve := func(method, path, name string, needed permission, handler httpserver.Handler) {
+		handler = s.forThisCluster(s.guard(needed, s.withHistory(afterBody(handler))))
 		if name == "stream_read" || name == "topic_read" {
 			handler = s.keepSubscribersTrying(handler)
 		}
@@ -26,60 +27,60 @@ func (s *Server) addRoutes() {
 	const topic, group, queue = "/v1/topics/{topic+}", "/v1/groups/{group}", "/v1/queues/{group}"
 	const node = "/v1/cluster/nodes/{node}"
 	const stream = "/v1/topics/{topic+}/streams/{stream}" // a stream's name is the key of its records, which may be empty
-	serve("GET", "/health/live", "live", s.live)
-	serve("GET", "/health/ready", "ready", s.ready)
-	serve("GET", "/metrics", "metrics", s.metrics)
-	serve("GET", "/openapi.yaml", "openapi", s.openapi)
-	serve("GET", "/v1/access", "access", s.access)
-	serve("GET", "/v1/cluster", "cluster", s.cluster)
-	serve("GET", "/v1/topics", "topics", s.topics)
-	serve("POST", stream, "stream_append", s.throttle(access.ProducerByteRate, s.append))
-	serve("GET", stream, "stream_read", s.throttle(access.ConsumerByteRate, s.read))
-	serve("GET", "/v1/topics/{topic+}/streams", "stream_list", s.throttle(access.ConsumerByteRate, s.listStreams))
-	serve("GET", "/v1/topics/{topic+}/events", "topic_read", s.throttle(access.ConsumerByteRate, s.readTopic))
-	serve("POST", "/v1/topics/{topic+}/append", "topic_append", s.throttle(access.ProducerByteRate, s.appendAtomic))
-	serve("DELETE", stream, "stream_truncate", s.throttle(access.ProducerByteRate, s.truncateStream))
-	serve("GET", stream+"/erasure", "stream_erasure", s.throttle(access.ConsumerByteRate, s.erasureStatus))
-	serve("GET", topic+"/replay", "stream_replay", s.throttle(access.ConsumerByteRate, s.replayStreams))
-	serve("GET", topic+"/records", "records_read", s.throttle(access.ConsumerByteRate, s.readRecords))
-	serve("POST", topic+"/records", "records_write", s.throttle(access.ProducerByteRate, s.writeRecords))
-	serve("GET", "/v1/story", "story", s.throttle(access.ConsumerByteRate, s.story))
+	serve("GET", "/health/live", "live", everybody, s.live)
+	serve("GET", "/health/ready", "ready", everybody, s.ready) // Its reasons need Describe on the cluster.
+	serve("GET", "/metrics", "metrics", onCluster(access.Describe), s.metrics)
+	serve("GET", "/openapi.yaml", "openapi", anyUser, s.openapi)
+	serve("GET", "/v1/access", "access", anyUser, s.access)
+	serve("GET", "/v1/cluster", "cluster", onCluster(access.Describe), s.cluster)
+	serve("GET", "/v1/topics", "topics", anyUser, s.topics)
+	serve("POST", stream, "stream_append", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.append))
+	serve("GET", stream, "stream_read", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.read))
+	serve("GET", "/v1/topics/{topic+}/streams", "stream_list", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.listStreams))
+	serve("GET", "/v1/topics/{topic+}/events", "topic_read", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.readTopic))
+	serve("POST", "/v1/topics/{topic+}/append", "topic_append", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.appendAtomic))
+	serve("DELETE", stream, "stream_truncate", onTopic(access.Delete), s.throttle(access.ProducerByteRate, s.truncateStream))
+	serve("GET", stream+"/erasure", "stream_erasure", onTopic(access.Describe), s.throttle(access.ConsumerByteRate, s.erasureStatus))
+	serve("GET", topic+"/replay", "stream_replay", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.replayStreams))
+	serve("GET", topic+"/records", "records_read", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.readRecords))
+	serve("POST", topic+"/records", "records_write", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.writeRecords))
+	serve("GET", "/v1/story", "story", permission{readsTopics: true}, s.throttle(access.ConsumerByteRate, s.story))
 
-	serve("POST", topic+"/queues/{group}/receive", "queue_receive", s.throttle(access.ConsumerByteRate, s.receive))
-	serve("POST", topic+"/queues/{group}/acknowledge", "queue_acknowledge", s.throttle(access.RequestPercentage, s.acknowledge))
-	serve("GET", topic+"/queues/{group}/messages", "queue_messages", s.throttle(access.ConsumerByteRate, s.listMessages))
-	serve("DELETE", topic+"/queues/{group}/messages/{partition}/{offset}", "queue_cancel", s.throttle(access.RequestPercentage, s.cancelMessage))
-	serve("GET", "/v1/queues", "queues", s.throttle(access.RequestPercentage, s.queues))
-	serve("GET", queue, "queue_describe", s.throttle(access.RequestPercentage, s.describeQueue))
-	serve("PUT", queue, "queue_declare", s.throttle(access.RequestPercentage, s.declareQueue))
-	serve("DELETE", queue, "queue_delete", s.deleteQueue)
-	serve("POST", queue+"/reset", "queue_reset", s.resetQueue)
-	serve("POST", queue+"/redrive", "queue_redrive", s.throttle(access.RequestPercentage, s.redrive))
+	serve("POST", topic+"/queues/{group}/receive", "queue_receive", queueWorker, s.throttle(access.ConsumerByteRate, s.receive))
+	serve("POST", topic+"/queues/{group}/acknowledge", "queue_acknowledge", queueWorker, s.throttle(access.RequestPercentage, s.acknowledge))
+	serve("GET", topic+"/queues/{group}/messages", "queue_messages", queueWorker, s.throttle(access.ConsumerByteRate, s.listMessages))
+	serve("DELETE", topic+"/queues/{group}/messages/{partition}/{offset}", "queue_cancel", queueWorker, s.throttle(access.RequestPercentage, s.cancelMessage))
+	serve("GET", "/v1/queues", "queues", anyUser, s.throttle(access.RequestPercentage, s.queues))
+	serve("GET", queue, "queue_describe", onGroup(access.Describe), s.throttle(access.RequestPercentage, s.describeQueue))
+	serve("PUT", queue, "queue_declare", onGroup(access.Read), s.throttle(access.RequestPercentage, s.declareQueue)) // and Read on the topics; AlterConfigs for configs
+	serve("DELETE", queue, "queue_delete", onGroup(access.Delete), s.deleteQueue)
+	serve("POST", queue+"/reset", "queue_reset", onGroup(access.Read), s.resetQueue)                                        // and Read on the topic
+	serve("POST", queue+"/redrive", "queue_redrive", onGroup(access.Read), s.throttle(access.RequestPercentage, s.redrive)) // and Read on the dead letters, Write on the topics
 
-	serve("POST", "/v1/topics", "topic_create", s.createTopic)
-	serve("GET", topic, "topic_describe", s.throttle(access.RequestPercentage, s.describeTopic))
-	serve("PATCH", topic, "topic_alter", s.alterTopic)
-	serve("DELETE", topic, "topic_delete", s.deleteTopic)
-	serve("GET", "/v1/groups", "groups", s.throttle(access.RequestPercentage, s.groups))
-	serve("GET", group, "group_describe", s.throttle(access.RequestPercentage, s.describeGroup))
-	serve("DELETE", group, "group_delete", s.deleteGroup)
-	serve("GET", group+"/reset", "group_reset_preview", s.throttle(access.RequestPercentage, s.previewReset))
-	serve("PUT", group+"/offsets", "group_offsets", s.setOffsets)
-	serve("GET", "/v1/transactions", "transactions", s.throttle(access.RequestPercentage, s.transactions))
-	serve("GET", "/v1/cluster/health", "cluster_health", s.throttle(access.RequestPercentage, s.clusterHealth))
-	serve("GET", "/v1/cluster/nodes", "nodes", s.nodes)
-	serve("DELETE", node, "node_remove", s.changeNode((*membership.Service).Remove))
-	serve("PUT", node+"/drain", "node_drain", s.changeNode((*membership.Service).Drain))
-	serve("DELETE", node+"/drain", "node_resume", s.changeNode((*membership.Service).Resume))
-	serve("GET", "/v1/backup", "backup", s.backup)
-	serve("GET", "/v1/tier/verification", "tier_verify", s.verifyTier)
-	serve("PUT", "/v1/tier/adoption", "tier_adopt", s.serveRepair(s.adoptTier, "", "acceptLoss"))
-	serve("DELETE", "/v1/tier/slices/{object}", "tier_discard", s.serveRepair(s.discardSlice, "object"))
-	serve("PUT", "/v1/backup/adoption", "backup_adopt", s.serveRepair(s.adoptBackup, ""))
-	serve("DELETE", "/v1/backup/chains/{chain}", "backup_forget", s.serveRepair(s.forgetChain, "chain", "delete", "withErased"))
-	serve("GET", "/v1/access/self", "access_self", s.self)
-	serve("GET", "/v1/access/rules", "access_rules", s.throttle(access.RequestPercentage, s.rules))
-	serve("GET", "/v1/access/explanation", "access_explanation", s.explain)
+	serve("POST", "/v1/topics", "topic_create", permission{also: mayCreateSomeTopic}, s.createTopic) // The name is in the body.
+	serve("GET", topic, "topic_describe", onTopic(access.Describe), s.throttle(access.RequestPercentage, s.describeTopic))
+	serve("PATCH", topic, "topic_alter", permission{also: mayAlterTopic}, s.alterTopic) // What it needs depends on the body.
+	serve("DELETE", topic, "topic_delete", onTopic(access.Delete), s.deleteTopic)
+	serve("GET", "/v1/groups", "groups", anyUser, s.throttle(access.RequestPercentage, s.groups))
+	serve("GET", group, "group_describe", onGroup(access.Describe), s.throttle(access.RequestPercentage, s.describeGroup))
+	serve("DELETE", group, "group_delete", onGroup(access.Delete), s.deleteGroup)
+	serve("GET", group+"/reset", "group_reset_preview", onGroup(access.Describe), s.throttle(access.RequestPercentage, s.previewReset)) // and Describe on the topic
+	serve("PUT", group+"/offsets", "group_offsets", onGroup(access.Read), s.setOffsets)                                                 // and Read on the topic
+	serve("GET", "/v1/transactions", "transactions", anyUser, s.throttle(access.RequestPercentage, s.transactions))
+	serve("GET", "/v1/cluster/health", "cluster_health", onCluster(access.Describe), s.throttle(access.RequestPercentage, s.clusterHealth))
+	serve("GET", "/v1/cluster/nodes", "nodes", onCluster(access.Describe), s.nodes)
+	serve("DELETE", node, "node_remove", onCluster(access.Alter), s.changeNode((*membership.Service).Remove))
+	serve("PUT", node+"/drain", "node_drain", onCluster(access.Alter), s.changeNode((*membership.Service).Drain))
+	serve("DELETE", node+"/drain", "node_resume", onCluster(access.Alter), s.changeNode((*membership.Service).Resume))
+	serve("GET", "/v1/backup", "backup", onCluster(access.Alter), s.backup)
+	serve("GET", "/v1/tier/verification", "tier_verify", onCluster(access.Alter), s.verifyTier)
+	serve("PUT", "/v1/tier/adoption", "tier_adopt", onCluster(access.Alter), s.serveRepair(s.adoptTier, "", "acceptLoss"))
+	serve("DELETE", "/v1/tier/slices/{object}", "tier_discard", onCluster(access.Alter), s.serveRepair(s.discardSlice, "object"))
+	serve("PUT", "/v1/backup/adoption", "backup_adopt", onCluster(access.Alter), s.serveRepair(s.adoptBackup, ""))
+	serve("DELETE", "/v1/backup/chains/{chain}", "backup_forget", onCluster(access.Alter), s.serveRepair(s.forgetChain, "chain", "delete", "withErased"))
+	serve("GET", "/v1/access/self", "access_self", anyUser, s.self)
+	serve("GET", "/v1/access/rules", "access_rules", onCluster(access.Describe), s.throttle(access.RequestPercentage, s.rules))
+	serve("GET", "/v1/access/explanation", "access_explanation", onCluster(access.Describe), s.explain)
 
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")

@@ -88,8 +88,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "http: the body is read before the permission is checked", file: "server/gateway/route.go",
-		from: "s.guard(name, s.withHistory(afterBody(handler)))",
-		to:   "afterBody(s.guard(name, s.withHistory(handler)))",
+		from: "s.guard(needed, s.withHistory(afterBody(handler)))",
+		to:   "afterBody(s.guard(needed, s.withHistory(handler)))",
 		test: "./server/gateway TestBodiesOfEveryRoute",
 	},
 	{
