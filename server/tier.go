@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +14,7 @@ import (
 // Tier configures where tiered topics keep their old records. The zero value turns tiering off.
 type Tier struct {
 	Location string // a directory that all nodes share, or s3://BUCKET/PREFIX; the process's AWS variables apply
-	// Grace is how long the objects of deleted records stay. Default one day, or none with a MarkInterval; -1 for none.
+	// Grace is how long the objects of deleted records stay. Default one day; -1 for none.
 	Grace time.Duration
 
 	// The fields below are for simulations; see tier.Settings.
@@ -26,9 +27,7 @@ type Tier struct {
 func (t Tier) settings() (s tier.Settings, err error) {
 	s = tier.Settings{Store: t.Store, Location: t.Location, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
 	s.CatchUpBytes = memoryDefault(128<<20, 16)
-	if s.Grace = t.Grace; t.Grace == 0 && t.MarkInterval == 0 {
-		s.Grace = tier.DefaultGrace
-	}
+	s.Grace = cmp.Or(t.Grace, tier.DefaultGrace)
 	if t.Location != "" && t.Store == nil {
 		if s.Store, err = blob.Open(t.Location, os.Getenv); err != nil {
 			return s, fmt.Errorf("--tier: %w", err)

@@ -25,7 +25,7 @@ import (
 
 // runTiered runs a node for as long as a function uses it.
 func runTiered(t *testing.T, data, cold string, options []kgo.Opt, use func(*testing.T, *Server, *kgo.Client)) {
-	runWithGrace(t, data, cold, 0, options, use)
+	runWithGrace(t, data, cold, -1, options, use)
 }
 
 func runWithGrace(t *testing.T, data, cold string, grace time.Duration, options []kgo.Opt, use func(*testing.T, *Server, *kgo.Client)) {

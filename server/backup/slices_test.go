@@ -50,7 +50,7 @@ func (s *coldStore) GetRange(ctx context.Context, key string, offset int64, buff
 }
 
 func (s *coldStore) settings() server.Tier {
-	return server.Tier{Store: s, SliceBytes: 1, MarkInterval: 5 * time.Second}
+	return server.Tier{Store: s, Grace: -1, SliceBytes: 1, MarkInterval: 5 * time.Second}
 }
 
 func (s *coldStore) use(config *server.Config) { config.Tier = s.settings() }

@@ -1,6 +1,7 @@
 package tier_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (s *site) start(nodes int) {
 	s.Virtual = testcluster.NewVirtual(s.t, nodes, func(config *server.Config) {
 		if s.location != "" {
 			store := siteStore{blob.Directory(s.path("mount", config.Node)), s}
-			config.Tier = server.Tier{Location: s.location, Store: store, Grace: s.grace, SliceBytes: 1, MarkInterval: time.Second}
+			config.Tier = server.Tier{Location: s.location, Store: store, Grace: cmp.Or(s.grace, -1), SliceBytes: 1, MarkInterval: time.Second}
 		}
 		if s.onDisk {
 			config.Storage, config.Data = testcluster.RealDisk(), s.path("data", config.Node)

@@ -1,6 +1,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +44,7 @@ func tierOf(client storeClient) server.Tier {
 	if client.store == nil {
 		return server.Tier{}
 	}
-	return server.Tier{Location: "tier", Store: client, Grace: client.store.grace, SliceBytes: simSlice, MarkInterval: markInterval}
+	return server.Tier{Location: "tier", Store: client, Grace: cmp.Or(client.store.grace, -1), SliceBytes: simSlice, MarkInterval: markInterval}
 }
 
 // restoreConfig is for a restore to a machine. It gives a cluster that has a tier a new one.

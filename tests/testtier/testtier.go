@@ -43,7 +43,7 @@ type Tier struct {
 
 // Configure is for testcluster.NewVirtual.
 func (t *Tier) Configure(config *server.Config) {
-	config.Tier = server.Tier{Store: store{blob.Directory(t.Dir), t, int(config.Node)}, SliceBytes: 100 << 10, MarkInterval: time.Second}
+	config.Tier = server.Tier{Store: store{blob.Directory(t.Dir), t, int(config.Node)}, Grace: -1, SliceBytes: 100 << 10, MarkInterval: time.Second}
 }
 
 // Set changes the fault of all nodes.
