@@ -1,50 +1,67 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"math"
 	"net/http"
+	"slices"
+	"strconv"
 	"time"
+
+	dto "github.com/prometheus/client_model/go"
+	"github.com/prometheus/common/expfmt"
 )
 
 // metricsTimeout bounds how long a scrape waits for the readiness check.
 const metricsTimeout = 2 * time.Second
 
-// Metrics collects the metrics of one service in Prometheus's text format.
+// Metrics collects the metrics of one service for Prometheus.
 type Metrics struct {
 	Service  string
-	families []family
+	families []*dto.MetricFamily
 }
 
-// A family has the samples of one metric, which the format wants together and under one header.
-type family struct{ kind, name, help, samples string }
-
-func (m *Metrics) add(f family) {
-	for i := range m.families {
-		if m.families[i].name == f.name {
-			m.families[i].samples += f.samples
-			return
-		}
+// add keeps the samples of one metric together, as the format requires.
+func (m *Metrics) add(kind dto.MetricType, name, help string, samples ...*dto.Metric) {
+	i := slices.IndexFunc(m.families, func(f *dto.MetricFamily) bool { return f.GetName() == name })
+	if i < 0 {
+		i, m.families = len(m.families), append(m.families, &dto.MetricFamily{Type: &kind, Name: &name, Help: &help})
 	}
-	m.families = append(m.families, f)
+	m.families[i].Metric = append(m.families[i].Metric, samples...)
 }
 
 // Merge adds the metrics of another service.
 func (m *Metrics) Merge(other *Metrics) {
 	for _, f := range other.families {
-		m.add(f)
+		m.add(f.GetType(), f.GetName(), f.GetHelp(), f.GetMetric()...)
 	}
 }
 
-// Add adds a metric. kind is gauge or counter.
+// Add adds a metric. kind is gauge or counter. A value that does not print as a number becomes NaN.
 func (m *Metrics) Add(kind, name, help string, value any) {
-	m.addSample(kind, name, help, fmt.Sprintf("{service=%q} %v\n", m.Service, value))
+	number, err := strconv.ParseFloat(fmt.Sprint(value), 64)
+	if err != nil {
+		number = math.NaN()
+	}
+	m.addSample(kind, name, help, number)
 }
 
-func (m *Metrics) addSample(kind, name, help, sample string) {
-	m.add(family{kind, name, help, name + sample})
+func (m *Metrics) addSample(kind, name, help string, value float64, labels ...*dto.LabelPair) {
+	sample := &dto.Metric{Label: append([]*dto.LabelPair{{Name: new("service"), Value: new(m.Service)}}, labels...)}
+	typ := dto.MetricType_UNTYPED
+	switch kind {
+	case "gauge":
+		typ, sample.Gauge = dto.MetricType_GAUGE, &dto.Gauge{Value: &value}
+	case "counter":
+		typ, sample.Counter = dto.MetricType_COUNTER, &dto.Counter{Value: &value}
+	default:
+		sample.Untyped = &dto.Untyped{Value: &value}
+	}
+	m.add(typ, name, help, sample)
 	if former := formerMetrics[name]; former != "" {
-		m.add(family{kind, former, "Deprecated: use " + name + ".", former + sample})
+		m.add(typ, former, "Deprecated: use "+name+".", sample)
 	}
 }
 
@@ -61,18 +78,20 @@ func (m *Metrics) AddReady(err error) {
 func (m *Metrics) AddResponses(s *Server) {
 	const name = "stela_service_http_answers_total"
 	for class := 1; class < len(s.responses); class++ {
-		sample := fmt.Sprintf("{service=%q,class=\"%dxx\"} %d\n", m.Service, class, s.responses[class].Load())
-		m.addSample("counter", name, "HTTP responses, by the class of their status.", sample)
+		m.addSample("counter", name, "HTTP responses, by the class of their status.", float64(s.responses[class].Load()),
+			&dto.LabelPair{Name: new("class"), Value: new(fmt.Sprint(class, "xx"))})
 	}
 }
 
 // Respond sends the metrics.
 func (m *Metrics) Respond(r *Request) error {
-	var text []byte
+	var text bytes.Buffer
 	for _, f := range m.families {
-		text = fmt.Appendf(text, "# HELP %s %s\n# TYPE %s %s\n%s", f.name, f.help, f.name, f.kind, f.samples)
+		if _, err := expfmt.MetricFamilyToText(&text, f); err != nil {
+			return fmt.Errorf("write metrics: %w", err)
+		}
 	}
-	r.Bytes(http.StatusOK, "text/plain; version=0.0.4; charset=utf-8", text)
+	r.Bytes(http.StatusOK, string(expfmt.NewFormat(expfmt.TypeTextPlain)), text.Bytes())
 	return nil
 }
 
