@@ -15,7 +15,7 @@ const adviceDelay = 2 * time.Second
 // Advice describes a problem with the flags or directories of the nodes that this node cannot solve
 // by itself, in two sentences. They are empty if it sees none.
 func (n *Node) Advice() (problem, nextStep string) {
-	rivals, registered := n.rivalWatch.currentRivals(), n.Registry().Find(n.config.Node).Address
+	rivals, registered := n.rivalWatch.currentRivals(true), n.Registry().Find(n.config.Node).Address
 	joiner := n.neededJoiner()
 	switch {
 	case len(rivals) > 0:

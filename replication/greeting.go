@@ -100,6 +100,8 @@ func (n *Node) greetAll(listening bool) error {
 	for i, address := range addresses {
 		all.Go(func() {
 			switch response, err := n.requestAt(ctx, address, n.greeting(address, listening)); {
+			case errors.Is(err, errSuperseded):
+				errs[i] = n.fence.afterGreeting(address, &response)
 			case errors.Is(err, transport.ErrSelf) && !listening:
 				errs[i] = runsAlready(n.config.Node, address)
 			case errors.Is(err, members.ErrRefused) && slices.Contains(n.config.Join, address):

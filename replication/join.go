@@ -33,6 +33,9 @@ type joinResponse struct {
 	Location  location          `json:"location,omitzero"`   // of the node that responds to a greeting
 	Unreached bool              `json:"unreached,omitempty"` // That node has no connection to the sender.
 	Moved     []location        `json:"moved,omitempty"`     // the members that it has found at new addresses
+
+	Leaderless bool   `json:"leaderless,omitempty"` // The node knows no leader of the metadata.
+	Successor  string `json:"successor,omitempty"`  // the node's cluster, if that has taken over from the sender's
 }
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
@@ -42,7 +45,7 @@ func (n *Node) HandleJoin(admit func(context.Context, members.Applicant) (*membe
 }
 
 func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
-	var response joinResponse
+	response := joinResponse{Leaderless: n.Group(record.Metadata).Leader().Node < 0}
 	request := joinRequest{Applicant: members.Applicant{Node: from.Node, Incarnation: from.Incarnation}}
 	err := json.Unmarshal(message, &request)
 	if err == nil && request.IsNew {
@@ -118,13 +121,19 @@ func (n *Node) tryJoin() error {
 
 func (n *Node) requestAt(ctx context.Context, address string, request joinRequest) (response joinResponse, err error) {
 	message, _ := json.Marshal(request) // It cannot fail.
-	b, err := n.endpoint.Join(ctx, address, message)
+	b, cluster, err := n.endpoint.Join(ctx, address, message)
+	if errors.Is(err, transport.ErrOtherCluster) && n.hasSuperseded(cluster) { // That node is the one that has to stop.
+		return response, errors.New("the node there belongs to the cluster that this one has taken over from")
+	}
 	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
 		err = members.Refuse("%s has the data of another cluster than that of %s; to keep this data, leave out --join; "+
 			"to join that cluster, pass an empty directory", n.config.Dir, address)
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &response)
+	}
+	if response.Successor != "" {
+		err = errSuperseded
 	}
 	return response, err
 }

@@ -122,6 +122,7 @@ type Node struct {
 	disabledGates    disabledGates // only set by tests
 	leaderWatch      *leaderWatch
 	rivalWatch       *rivalWatch
+	fence            *fence
 	balancer         *balancer
 	pauses           *cutPauses
 	running          sync.WaitGroup          // goroutines started by spawn
@@ -167,6 +168,7 @@ func New(config Config) (*Node, error) {
 		joinLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
 	}
 	n.rivalWatch, n.balancer, n.pauses = newRivalWatch(n), &balancer{node: n}, newCutPauses(n)
+	n.fence = &fence{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.nodeSet.Store(newNodeSet(known, config.Node, config.Peers))
 	n.endpoint = transport.New(transport.Config{
@@ -181,6 +183,8 @@ func New(config Config) (*Node, error) {
 		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
 		OnStranger:      n.rivalWatch.onStranger,
 		OnJoin:          n.handleJoin,
+
+		HasSuperseded: n.hasSuperseded, OnSuperseded: n.fence.onSuperseded, OnSupersededJoin: n.fencingResponse,
 	}, identity.Cluster)
 	n.leaderWatch = newLeaderWatch(n)
 	n.registerHandlers()
@@ -234,6 +238,7 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	if !n.hasOtherVoters() {
 		n.startElections()
 	}
+	n.noteAddresses()
 	n.spawn(n.runMembership)
 	if n.config.Listen == "" {
 		return nil
@@ -356,8 +361,11 @@ func (n *Node) Incarnation() [16]byte { return n.config.Incarnation }
 func (n *Node) Cluster() (id string, formed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := n.identity.Cluster
-	return fmt.Sprintf("%x-%x-%x-%x-%x", c[:4], c[4:6], c[6:8], c[8:10], c[10:]), n.identity.isFormed()
+	return formatCluster(n.identity.Cluster), n.identity.isFormed()
+}
+
+func formatCluster(c [16]byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", c[:4], c[4:6], c[6:8], c[8:10], c[10:])
 }
 
 // Shards returns the number of data shards, which are numbered from 1. It is 0 until the node belongs to a

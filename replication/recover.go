@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"math"
 	"slices"
 	"time"
 
@@ -32,6 +33,18 @@ type Recovery struct {
 	// DiscardedEnds has the offset at which each partition ends in the entries that follow a damaged one.
 	// They are discarded unapplied, so the index does not know their records.
 	DiscardedEnds map[record.Partition]record.Offset
+	// Leftovers are the entries beyond each shard's Raft log that an unfinished installation of a snapshot has
+	// fetched. They stay in the log without being applied, so a rebuild of the state must skip them.
+	Leftovers map[record.Shard][]record.Index
+}
+
+// ErrNotWhole is returned by a quick recovery of a directory that needs a full one.
+var ErrNotWhole = errors.New("the data directory is not whole")
+
+// An Advancer is a StateMachine whose Restore takes long.
+type Advancer interface {
+	// Advance raises the applied index to that of a snapshot of the present state. It is the last call.
+	Advance(at record.Index) error
 }
 
 // BeginRecovery marks a data directory before a recovery changes it, so that Start fails until Recover has
@@ -55,7 +68,10 @@ func BeginRecovery(fs log.FS, dir string, hadPeers bool) (interrupted bool, err 
 // entries in the log and makes this node the only member of the cluster. If there were other members, the
 // cluster gets a new ID, so that nodes with the old one cannot join. Recover is called after BeginRecovery and
 // instead of Start, and only Close may be called afterwards.
-func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFunc) (*Recovery, error) {
+//
+// A quick recovery trusts the state machines as a start does, instead of rebuilding them from the log. It returns
+// ErrNotWhole if a start would not.
+func (n *Node) Recover(machines func(record.Shard) StateMachine, quick bool, repair RepairFunc) (*Recovery, error) {
 	fs, dir := n.config.FS, n.config.Dir
 	identity := *n.currentIdentity()
 	if !identity.isFormed() {
@@ -76,9 +92,12 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 	if err != nil {
 		return nil, err
 	}
-	result := &Recovery{Cluster: len(hadPeers) > 0, DiscardedEnds: map[record.Partition]record.Offset{}}
+	result := &Recovery{Cluster: len(hadPeers) > 0, DiscardedEnds: map[record.Partition]record.Offset{}, Leftovers: map[record.Shard][]record.Index{}}
 	if result.Lost, err = n.findLosses(recordedEnd); err != nil {
 		return nil, err
+	}
+	if quick && (len(result.Lost) > 0 || slices.ContainsFunc(n.allGroups(), (*Group).isBehindSnapshot)) {
+		return nil, ErrNotWhole
 	}
 	if !result.Cluster {
 		if result.Cluster, err = n.wasClustered(&identity, len(result.Lost) > 0); err == nil && result.Cluster {
@@ -89,7 +108,14 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 		}
 	}
 	for number := range shards {
-		if err := n.Group(number).recoverEntries(result); err != nil {
+		err := n.Group(number).recoverEntries(result)
+		if quick && (err != nil || len(result.Lost) > 0) {
+			return nil, errors.Join(ErrNotWhole, err)
+		}
+		if err == nil {
+			result.Leftovers[number], err = n.Group(number).findLeftovers()
+		}
+		if err != nil {
 			return nil, fmt.Errorf("recover shard %d: %w", number, err)
 		}
 	}
@@ -101,7 +127,7 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 		return nil, err
 	}
 	for number := range shards {
-		if err := n.Group(number).restoreAsSingleMember(); err != nil {
+		if err := n.Group(number).restoreAsSingleMember(quick); err != nil {
 			return nil, fmt.Errorf("recover shard %d: %w", number, err)
 		}
 	}
@@ -116,6 +142,9 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 		return nil, err
 	}
 	if err := n.writeLogEnd(n.config.Log.Stats().DurableEnd); err != nil { // lower than before, if data was lost
+		return nil, err
+	}
+	if err := fs.RemoveAll(fs.PathJoin(dir, fenceName)); err != nil {
 		return nil, err
 	}
 	if err := fs.Remove(marker); err != nil {
@@ -198,7 +227,7 @@ func (g *Group) recoverEntries(result *Recovery) error {
 	if err := g.restore(); err != nil {
 		return err
 	}
-	before, last := g.machine.Applied(), g.log.Last()
+	before, last := g.lastInState(), g.log.Last()
 	if last <= before || g.log.First() > before+1 {
 		return nil
 	}
@@ -224,6 +253,24 @@ func (g *Group) recoverEntries(result *Recovery) error {
 	return g.apply(end - 1)
 }
 
+// isBehindSnapshot reports whether the state machine must be rebuilt, as after an interrupted installation.
+func (g *Group) isBehindSnapshot() bool {
+	if g.snapshots == nil { // The node does not have this shard.
+		return false
+	}
+	meta := g.snapshots.newest()
+	return meta != nil && uint64(g.machine.Applied()) < meta.Applied
+}
+
+// findLeftovers returns the entries that follow both the state and the Raft log.
+func (g *Group) findLeftovers() (found []record.Index, err error) {
+	err = g.log.Scan(max(g.lastInState(), g.log.Last())+1, math.MaxInt64, func(info log.EntryInfo, _ []byte) error {
+		found = append(found, info.Index)
+		return nil
+	})
+	return found, err
+}
+
 // noteDiscarded adds the batches of an entry to DiscardedEnds.
 func (r *Recovery) noteDiscarded(tail []byte) {
 	footer, err := record.ParseFooter(tail)
@@ -237,13 +284,16 @@ func (r *Recovery) noteDiscarded(tail []byte) {
 }
 
 // restoreAsSingleMember takes a snapshot whose only member is this node, and restores the state
-// machine from it.
-func (g *Group) restoreAsSingleMember() error {
+// machine from it. With quick, the state machine may keep what it has.
+func (g *Group) restoreAsSingleMember(quick bool) error {
 	g.lock()
 	defer g.unlock()
 	meta, err := g.snapshotAsSingleMember()
 	if err != nil {
 		return err
+	}
+	if machine, ok := g.machine.(Advancer); ok && quick {
+		return machine.Advance(record.Index(meta.Index))
 	}
 	_, state, err := g.snapshots.openRepairing(g.snapshots.path(meta.id()))
 	if err != nil {
@@ -255,9 +305,13 @@ func (g *Group) restoreAsSingleMember() error {
 
 // snapshotAsSingleMember takes a snapshot with this node as the only member, and makes the log consistent
 // with it. Its index is higher than that of all existing state, so that older state is not mistaken for the
-// recovered one.
+// recovered one. It also exceeds that of the leftovers, which would hide new entries with their indexes.
 func (g *Group) snapshotAsSingleMember() (*snapshotMeta, error) {
-	at := max(g.machine.Applied(), g.log.Last(), g.SnapshotIndex()) + 1
+	leftovers, err := g.findLeftovers()
+	if err != nil {
+		return nil, err
+	}
+	at := slices.Max(append(leftovers, g.lastInState(), g.log.Last())) + 1
 	term, err := g.stable.GetUint64([]byte(keyCurrentTerm))
 	if err != nil {
 		return nil, err

@@ -114,6 +114,7 @@ func (n *Node) adoptRegistry() error {
 	if isNewer || !maps.Equal(set.addresses, n.Addresses()) {
 		n.nodeSet.Store(set)
 		n.endpoint.SetPeers(set.addresses)
+		n.noteAddresses()
 	}
 	if isNewer {
 		n.config.Logger.Info("the cluster's nodes have changed", "nodes", r.Nodes, "revision", r.Revision)
@@ -163,14 +164,16 @@ func (n *Node) handleRegistry(_ context.Context, _ transport.Peer, request []byt
 // ResetRegistry makes this node forget the other nodes, during Recover or Restore. It takes the
 // metadata's registry, and returns the one that must replace it, or nil if the cluster never had one.
 // If the cluster keeps its ID, the nodes that it has removed could still connect, so they stay listed.
-func (n *Node) ResetRegistry(stored *members.Registry, keepsID bool) (*members.Registry, error) {
+// supersedes has the clusters that the node takes over from.
+func (n *Node) ResetRegistry(stored *members.Registry, keepsID bool, supersedes []string) (*members.Registry, error) {
 	if n.Registry().Revision > stored.Revision {
 		stored = n.Registry()
 	}
-	if stored.Revision == 0 && n.Shards() == n.FirstShards() {
+	if stored.Revision == 0 && n.Shards() == n.FirstShards() && len(supersedes) == 0 {
 		return nil, nil // No row may be written below the feature level.
 	}
 	next := stored.Alone(members.Founder(n.self()), n.FirstShards()+1, n.Shards())
+	next.Superseded = slices.Compact(slices.Sorted(slices.Values(slices.Concat(stored.Superseded, supersedes))))
 	for _, node := range stored.Nodes {
 		if keepsID && node.State == members.Removed {
 			next.Put(node)

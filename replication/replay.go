@@ -58,16 +58,19 @@ func (g *Group) replay(machine StateMachine, identity *identityFile) error {
 	return g.apply(last)
 }
 
+// lastInState returns the last entry that a restored state machine does not need. It exceeds the applied index if
+// the newest snapshot ends with Raft's own entries, which the log may no longer have.
+func (g *Group) lastInState() record.Index { return max(g.machine.Applied(), g.SnapshotIndex()) }
+
 // apply applies the entries up to the given index that the state machine does not have yet.
 func (g *Group) apply(through record.Index) error {
-	machine := g.machine
 	var batch []Committed
 	flush := func() error {
 		full := batch
 		batch = batch[:0]
 		return g.applyBatch(full)
 	}
-	next := machine.Applied() + 1
+	next := g.lastInState() + 1
 	err := g.log.Scan(next, through, func(info log.EntryInfo, tail []byte) error {
 		if info.Index != next {
 			return fmt.Errorf("entry %d is missing: %w", next, log.ErrNotFound)

@@ -137,7 +137,7 @@ func (n *Node) Restore(machines func(record.Shard) StateMachine, backup func(rec
 		return err
 	}
 	for number := range shards {
-		if err := n.Group(number).restoreAsSingleMember(); err != nil {
+		if err := n.Group(number).restoreAsSingleMember(false); err != nil {
 			return fmt.Errorf("shard %d: %w", number, err)
 		}
 	}

@@ -16,7 +16,8 @@ import (
 
 // A rival is a node of another cluster that has the address of one of this cluster's nodes, or that
 // takes this node for one of its own. Clients may then reach both clusters. A node that is the only
-// voter needs no other node to acknowledge writes, so it is the one that has to stop.
+// voter needs no other node to acknowledge writes, so it is the one that has to stop, unless its
+// cluster has taken over from the other one (fence.go).
 
 const (
 	// rivalExpiry is how long a rival counts after its last connection. It lets the rival dial a few times.
@@ -75,7 +76,7 @@ func (w *rivalWatch) onForeignPeer(node int32, cluster [16]byte) {
 	if votes || n.IsConfigured(node) { // The address of an abandoned joiner may be put to any use.
 		w.onRival(node, cluster)
 	}
-	if !votes || !w.hasWaited.Load() || n.isSoleVoter() {
+	if !votes || !w.hasWaited.Load() || n.isSoleVoter() || n.hasSuperseded(cluster) {
 		return
 	}
 	w.mu.Lock()
@@ -102,13 +103,17 @@ func (w *rivalWatch) forget(node int32) {
 }
 
 // currentRivals returns the rivals of the other cluster that has the most, in ascending order.
-func (w *rivalWatch) currentRivals() (most []int32) {
+// withSuperseded includes the nodes of superseded clusters, which keep running if their release knows no fence.
+func (w *rivalWatch) currentRivals(withSuperseded bool) (most []int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.rivals, func(_ int32, r rival) bool { return time.Since(r.seen) > rivalExpiry })
 	byCluster := map[[16]byte][]int32{}
 	for _, node := range slices.Sorted(maps.Keys(w.rivals)) {
 		cluster := w.rivals[node].cluster
+		if !withSuperseded && w.node.hasSuperseded(cluster) {
+			continue
+		}
 		if byCluster[cluster] = append(byCluster[cluster], node); len(byCluster[cluster]) > len(most) {
 			most = byCluster[cluster]
 		}
@@ -121,7 +126,7 @@ func (w *rivalWatch) currentRivals() (most []int32) {
 // such a rival has no majority, or fails this check at its own start.
 func (w *rivalWatch) rivalError() error {
 	n := w.node
-	rivals := w.currentRivals()
+	rivals := w.currentRivals(false)
 	switch {
 	case len(rivals) == 0 || !n.isSoleVoter():
 		return nil
@@ -135,7 +140,8 @@ func (w *rivalWatch) rivalError() error {
 }
 
 func (w *rivalWatch) twoClustersError(rivals []int32) error {
-	return fmt.Errorf("%s to another cluster than %s, and both clusters could take writes: stop the nodes whose data you give up; %s",
+	return fmt.Errorf("%s to another cluster than %s, and both clusters could take writes: stop the nodes whose data you give up, "+
+		"or recover this node with --take-over, which stops those of its former cluster; %s",
 		describeNodes(rivals, "belongs", "belong"), w.node.config.Dir, oneCopyOnly)
 }
 

@@ -43,6 +43,8 @@ type RecoverConfig struct {
 	// Progress, if set, is told how many bytes of the log have been checked for damage. It is a
 	// pointer so that programs can compare configs.
 	Progress *func(done, total int64)
+	// TakeOver, if set, replaces the former cluster. It also makes the recovery quick if the directory is whole.
+	TakeOver *TakeOver
 }
 
 // A Recovery is what Recover has found.
@@ -61,6 +63,15 @@ type Recovery struct {
 	Damaged []string
 	// Corrected lists those of them that their checksums have restored.
 	Corrected []string
+	// Ends has the offset of the next record in each partition, by topic. The former cluster may have other
+	// records from there on.
+	Ends map[string][]record.Offset
+	// Quick says that a take-over has found the directory whole, and has not searched the log or the tier for damage.
+	Quick bool
+	// Superseded has the IDs of the clusters whose nodes this one stops, including those of earlier take-overs.
+	Superseded []string
+	// WasFenced says that another cluster had taken over from this node's.
+	WasFenced bool
 }
 
 // Recover accepts that a stopped node's directory has lost something, and that the other nodes are gone for good with what only
@@ -95,15 +106,28 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 	if config.Accept {
 		logger = slog.New(slog.DiscardHandler) // The second run logs the same.
 	}
-	rehearsal := &recoveringNode{stoppedNode: newStoppedNode(log.ReadOnlyOverlay(fs), dir, identity, logger), config: config}
+	newRehearsal := func(quick bool) *recoveringNode {
+		return &recoveringNode{stoppedNode: newStoppedNode(log.ReadOnlyOverlay(fs), dir, identity, logger), config: config, quick: quick}
+	}
+	rehearsal := newRehearsal(config.TakeOver != nil)
 	found, err := rehearsal.run(rehearsal.findDamage)
+	if rehearsal.quick && (errors.Is(err, replication.ErrNotWhole) || errors.Is(err, record.ErrCorrupt) || log.IsDamage(err)) {
+		rehearsal = newRehearsal(false)
+		found, err = rehearsal.run(rehearsal.findDamage)
+	}
+	if err == nil && config.TakeOver != nil && len(found.Superseded) > 0 {
+		var addresses map[int32]string
+		if addresses, err = replication.ReadAddresses(fs, dir); err == nil {
+			err = takeOverCheck{config.TakeOver, identity.Node, found.Superseded, config.Logger}.run(context.Background(), addresses)
+		}
+	}
 	if err != nil && !strings.Contains(err.Error(), unchanged) {
 		err = fmt.Errorf("%w%s", err, unchanged)
 	}
 	if err != nil || !config.Accept {
 		return found, err
 	}
-	r := &recoveringNode{stoppedNode: newStoppedNode(fs, dir, identity, config.Logger), config: config, cutDir: fs.PathJoin(dir, "log", log.CutName)}
+	r := &recoveringNode{stoppedNode: newStoppedNode(fs, dir, identity, config.Logger), config: config, quick: rehearsal.quick, cutDir: fs.PathJoin(dir, "log", log.CutName)}
 	found, err = r.run(func(*log.Log) ([]record.Position, error) { return rehearsal.damage, nil })
 	if err != nil && r.hasBegun {
 		err = &unfinishedError{dir, err}
@@ -133,6 +157,7 @@ func (e *unfinishedError) Unwrap() []error { return []error{e.cause, ErrRecoveri
 type recoveringNode struct {
 	*stoppedNode
 	config   RecoverConfig
+	quick    bool              // The run fails with replication.ErrNotWhole unless the index can be trusted.
 	cutDir   string            // keeps what is discarded; "" in a rehearsal, which would keep it in memory
 	hasBegun bool              // The directory is marked as recovering.
 	damage   []record.Position // once the log is open
@@ -185,6 +210,9 @@ func (r *recoveringNode) pass(mend func(*log.Log) error) (err error) {
 	if err != nil {
 		return err
 	}
+	if r.quick && len(r.result.Lost) > 0 {
+		return errors.Join(replication.ErrNotWhole, l.Close())
+	}
 	if err := mend(l); err != nil {
 		return errors.Join(err, l.Close())
 	}
@@ -195,18 +223,26 @@ func (r *recoveringNode) pass(mend func(*log.Log) error) (err error) {
 	if cold.Store == nil && r.hasTieredTopics() {
 		return tier.ErrNeeded
 	}
-	found, report, err := broker.Recover(b, r.result.Lost)
+	options := broker.RecoverOptions{Cuts: r.result.Lost, Quick: r.quick, TakeOver: r.config.TakeOver != nil}
+	if fenced, ok := errors.AsType[*FencedError](replication.CheckNotFenced(r.fs, r.dir)); ok {
+		r.result.WasFenced, options.Supersedes = true, []string{fenced.Cluster}
+	}
+	found, report, err := broker.Recover(b, options)
 	if err = r.failure(err); err != nil {
 		return err
 	}
-	r.result.Node = r.identity.Node
+	nodes, err := replication.ReadRegistry(r.fs, r.dir)
+	if err != nil {
+		return err
+	}
+	r.result.Node, r.result.Quick, r.result.Superseded, r.result.Ends = r.identity.Node, r.quick, nodes.Superseded, report.Ends
 	r.result.add(found, report)
 	return nil
 }
 
 // add takes over the findings of a pass, which lists the gaps of an earlier one again.
 func (r *Recovery) add(found *replication.Recovery, report *recovery.Report) {
-	r.Lost, r.Cluster, r.Entries = found.Lost, found.Cluster, r.Entries+found.Entries
+	r.Lost, r.Cluster, r.Entries, r.Leftovers = found.Lost, found.Cluster, r.Entries+found.Entries, found.Leftovers
 	r.Records = append(slices.DeleteFunc(r.Records, func(old recovery.LostRange) bool {
 		return slices.ContainsFunc(report.Records, func(l recovery.LostRange) bool {
 			return l.Topic == old.Topic && l.Partition == old.Partition && l.From <= old.From && old.To <= l.To
@@ -268,8 +304,11 @@ func (r *recoveringNode) mend(l *log.Log, damage []record.Position, keepsBatches
 	return nil
 }
 
-// findDamage reads the whole log, since opening it verifies only its end.
+// findDamage reads the whole log, since opening it verifies only its end. A quick recovery leaves that to the scrubber.
 func (r *recoveringNode) findDamage(l *log.Log) ([]record.Position, error) {
+	if r.quick {
+		return nil, nil
+	}
 	segments := l.Segments()
 	var done, total int64
 	for _, s := range segments {

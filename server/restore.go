@@ -45,6 +45,8 @@ type RestoreConfig struct {
 	// store or was created after the point. Its error ends the restore. Without it, the first such erasure
 	// does. It is a pointer so that programs can compare configs.
 	Unerased *func(topic string, e backup.Erasure) error
+	// TakeOver, if set, replaces the cluster that was backed up, and those that came from it.
+	TakeOver *TakeOver
 }
 
 // Restored describes the result of Restore.
@@ -66,6 +68,14 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if _, err := checkRestoreTarget(fs, dir); err != nil {
 		return nil, err
 	}
+	var supersedes []string
+	if config.TakeOver != nil {
+		supersedes = from.RelatedClusters()
+		check := takeOverCheck{config.TakeOver, cmp.Or(config.Node, DefaultNode), supersedes, cmp.Or(config.Logger, slog.New(slog.DiscardHandler))}
+		if err := check.run(ctx, from.Addresses); err != nil {
+			return nil, err
+		}
+	}
 	cold, err := config.openTier(from)
 	if err != nil {
 		return nil, err
@@ -82,7 +92,7 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if err != nil {
 		return nil, err
 	}
-	r := restorer{ctx: ctx, from: from, config: config, target: tier.Target{Store: cold}}
+	r := restorer{ctx: ctx, from: from, config: config, supersedes: supersedes, target: tier.Target{Store: cold}}
 	if err := r.checkTier(interrupted); err != nil {
 		return nil, err
 	}
@@ -122,13 +132,14 @@ func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
 
 type restorer struct {
 	Restored
-	ctx       context.Context
-	from      *backup.Reader
-	config    RestoreConfig
-	progress  restoreProgress
-	freeBytes int64 // of the disk, before the log was opened
-	node      *stoppedNode
-	log       *log.Log // of node, during withBroker
+	ctx        context.Context
+	from       *backup.Reader
+	config     RestoreConfig
+	supersedes []string // the clusters that it takes over from
+	progress   restoreProgress
+	freeBytes  int64 // of the disk, before the log was opened
+	node       *stoppedNode
+	log        *log.Log // of node, during withBroker
 
 	target   tier.Target // without a Store if there is no tier
 	reserved bool        // The target is this restore's.
@@ -152,7 +163,7 @@ func (r *restorer) run(interrupted []byte) error {
 				return err
 			}
 		}
-		if err = broker.Restore(b, r.from.Shard, meta.Restore{Point: r.from.Time, At: time.Now()}, r.complete); err == nil {
+		if err = broker.Restore(b, r.from.Shard, meta.Restore{Point: r.from.Time, At: time.Now()}, r.supersedes, r.complete); err == nil {
 			hasErasures, err = b.HasPendingErasures()
 		}
 		return err

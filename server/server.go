@@ -209,6 +209,9 @@ func (s *Server) openStorage() error {
 	if err := replication.CheckNotRestoring(fs, c.Data); err != nil {
 		return err
 	}
+	if err := replication.CheckNotFenced(fs, c.Data); err != nil {
+		return err
+	}
 	identity, err := replication.OpenIdentity(fs, c.Data, c.Node)
 	if err != nil {
 		return err

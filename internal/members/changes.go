@@ -46,7 +46,7 @@ type Applicant struct {
 
 // Next returns a copy with the next revision, which the caller may change until it shares it.
 func (r *Registry) Next() *Registry {
-	return &Registry{Revision: r.Revision + 1, Nodes: slices.Clone(r.Nodes), Shards: slices.Clone(r.Shards)}
+	return &Registry{Revision: r.Revision + 1, Nodes: slices.Clone(r.Nodes), Shards: slices.Clone(r.Shards), Superseded: r.Superseded}
 }
 
 // Equal reports whether two registries differ at most in their revision.

@@ -55,6 +55,8 @@ type Registry struct {
 	Revision uint64  `json:"revision"`         // counts the changes
 	Nodes    []Node  `json:"nodes,omitempty"`  // in ascending order
 	Shards   []Shard `json:"shards,omitempty"` // in ascending order
+	// Superseded has the IDs of the clusters that this one has taken over from. Their nodes must stop.
+	Superseded []string `json:"superseded,omitempty"`
 }
 
 // Encode returns the registry as JSON.

@@ -51,6 +51,12 @@ type Config struct {
 	// OnStranger is called when a member of a cluster connects that is not and never was a peer. That is
 	// this node's cluster, if it has one. It must not block.
 	OnStranger func(node int32)
+	// HasSuperseded reports whether this node's cluster has taken over from another one, and OnSuperseded is
+	// called when the node at a peer's address says so of this node's cluster.
+	HasSuperseded func(cluster [16]byte) bool
+	OnSuperseded  func(peer int32, responder Peer, cluster [16]byte)
+	// OnSupersededJoin takes the place of OnJoin for the nodes of a superseded cluster.
+	OnSupersededJoin func() []byte
 	// OnJoin responds to a node that calls Join.
 	OnJoin func(ctx context.Context, from Peer, request []byte) []byte
 }
@@ -185,6 +191,12 @@ func (e *Endpoint) checkPeer(conn net.Conn, remote *handshake) rejectReason {
 	return accepted
 }
 
+// hasSuperseded reports whether this node's cluster has taken over from another one. Until an interrupted
+// take-over is repeated, the node may still belong to that one.
+func (e *Endpoint) hasSuperseded(cluster [16]byte) bool {
+	return e.config.HasSuperseded != nil && e.config.HasSuperseded(cluster) && cluster != e.newHandshake(0, 0).cluster
+}
+
 func (e *Endpoint) verifyPeer(conn net.Conn, node int32) error {
 	if verify := e.config.Network.VerifyPeer; verify != nil {
 		return verify(conn, node)
@@ -236,13 +248,14 @@ func (e *Endpoint) serveConn(conn net.Conn) {
 	var remote handshake
 	var unjoined bool
 	if err == nil {
-		remote, unjoined, err = serverHandshake(conn, e.newHandshake(0, 0), e.checkPeer)
+		remote, unjoined, err = e.serverHandshake(conn)
 	}
-	if isForeign(err) && remote.class != classJoin && e.config.OnForeignCaller != nil && e.verifyPeer(conn, remote.node) == nil {
+	isForeign := isRejected(err, otherCluster) || isRejected(err, supersededCluster)
+	if isForeign && remote.class != classJoin && e.config.OnForeignCaller != nil && e.verifyPeer(conn, remote.node) == nil {
 		e.config.OnForeignCaller(remote.node, remote.cluster)
 	}
 	if err == nil && remote.class == classJoin {
-		err = e.serveJoin(conn, remote.peer())
+		err = e.serveJoin(conn, &remote)
 	}
 	if err != nil && e.ctx.Err() == nil && !isEarly(err, e.newHandshake(0, 0).cluster) {
 		e.config.Logger.Warn("rejected cluster connection", "from", conn.RemoteAddr().String(), "error", err)

@@ -78,6 +78,7 @@ const (
 	sameFolder
 	otherCertificate
 	removedNode
+	supersededCluster
 )
 
 func (r rejectReason) String() string {
@@ -96,6 +97,8 @@ func (r rejectReason) String() string {
 		return "the certificate is not that node's"
 	case removedNode:
 		return "node was removed from the cluster"
+	case supersededCluster:
+		return "another cluster has taken over from the caller's"
 	default:
 		return fmt.Sprintf("reason %d", uint8(r))
 	}
@@ -122,10 +125,10 @@ func isEarly(err error, own [16]byte) bool {
 	return ok && rejected.reason == unknownNode && (own == [16]byte{}) != (rejected.Cluster == [16]byte{})
 }
 
-// isForeign reports whether an error says that the two nodes belong to different clusters.
-func isForeign(err error) bool {
+// isRejected reports whether an error says that one of the nodes has rejected the connection for a reason.
+func isRejected(err error, reason rejectReason) bool {
 	rejected, ok := errors.AsType[*HandshakeError](err)
-	return ok && rejected.reason == otherCluster
+	return ok && rejected.reason == reason
 }
 
 // handshake is the first message in each direction.
@@ -233,7 +236,8 @@ func clientHandshake(conn net.Conn, self handshake) (peer handshake, unjoined bo
 }
 
 // serverHandshake performs the handshake on the listening side.
-func serverHandshake(conn net.Conn, self handshake, check func(net.Conn, *handshake) rejectReason) (peer handshake, unjoined bool, err error) {
+func (e *Endpoint) serverHandshake(conn net.Conn) (peer handshake, unjoined bool, err error) {
+	self := e.newHandshake(0, 0)
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return handshake{}, false, err
 	}
@@ -242,8 +246,13 @@ func serverHandshake(conn net.Conn, self handshake, check func(net.Conn, *handsh
 		return handshake{}, false, err
 	}
 	unjoined, reason := checkHandshake(&self, &peer)
-	if reason == accepted {
-		reason = check(conn, &peer)
+	switch superseded := e.hasSuperseded(peer.cluster); {
+	case superseded && peer.class == classJoin: // The response tells it, in a way that earlier releases heed too.
+		reason = accepted
+	case superseded:
+		reason = supersededCluster
+	case reason == accepted:
+		reason = e.checkPeer(conn, &peer)
 	}
 	self.class, self.reason, self.target = peer.class, reason, peer.node
 	if _, err := conn.Write(self.bytes()); err != nil {

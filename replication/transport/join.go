@@ -25,45 +25,46 @@ var (
 	ErrOtherCluster = errors.New("the node belongs to another cluster")
 )
 
-// Join sends a request to Config.OnJoin of the node at an address, and returns the response.
-func (e *Endpoint) Join(ctx context.Context, address string, request []byte) ([]byte, error) {
+// Join sends a request to Config.OnJoin of the node at an address. It returns the response and that node's
+// cluster, which is also known after ErrOtherCluster.
+func (e *Endpoint) Join(ctx context.Context, address string, request []byte) (response []byte, cluster [16]byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	conn, err := e.config.Network.Dial(ctx, address)
 	if err != nil {
-		return nil, err
+		return nil, cluster, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	self := e.newHandshake(0, classJoin)
 	if _, err := conn.Write(self.bytes()); err != nil {
-		return nil, fmt.Errorf("send handshake: %w", err)
+		return nil, cluster, fmt.Errorf("send handshake: %w", err)
 	}
 	silence := time.AfterFunc(handshakeTimeout, cancel)
 	remote, err := readHandshake(conn)
 	if silence.Stop(); err != nil {
-		return nil, fmt.Errorf("this is not the --raft address of a node, or its node runs an older release: %w", err)
+		return nil, cluster, fmt.Errorf("this is not the --raft address of a node, or its node runs an older release: %w", err)
 	}
 	if err := e.verifyPeer(conn, remote.node); err != nil {
-		return nil, err
+		return nil, cluster, err
 	}
 	switch remote.reason {
 	case accepted:
+		if err = writeJoinMessage(conn, request); err == nil {
+			response, err = readJoinMessage(conn)
+		}
 	case sameFolder:
-		return nil, ErrSelf
+		err = ErrSelf
 	case otherCluster:
-		return nil, ErrOtherCluster
+		err = ErrOtherCluster
 	default:
-		return nil, &HandshakeError{Node: remote.node, ByPeer: true, Cluster: remote.cluster, reason: remote.reason}
+		err = &HandshakeError{Node: remote.node, ByPeer: true, Cluster: remote.cluster, reason: remote.reason}
 	}
-	if err := writeJoinMessage(conn, request); err != nil {
-		return nil, err
-	}
-	return readJoinMessage(conn)
+	return response, remote.cluster, err
 }
 
 // serveJoin responds to the request of a connection whose handshake is complete.
-func (e *Endpoint) serveJoin(conn net.Conn, from Peer) error {
+func (e *Endpoint) serveJoin(conn net.Conn, from *handshake) error {
 	ctx, cancel := context.WithTimeout(e.ctx, joinTimeout/2)
 	defer cancel()
 	if err := conn.SetDeadline(time.Now().Add(joinTimeout)); err != nil {
@@ -73,7 +74,10 @@ func (e *Endpoint) serveJoin(conn net.Conn, from Peer) error {
 	if err != nil {
 		return err
 	}
-	return writeJoinMessage(conn, e.config.OnJoin(ctx, from, request))
+	if e.hasSuperseded(from.cluster) {
+		return writeJoinMessage(conn, e.config.OnSupersededJoin())
+	}
+	return writeJoinMessage(conn, e.config.OnJoin(ctx, from.peer(), request))
 }
 
 func writeJoinMessage(conn net.Conn, b []byte) error {

@@ -225,8 +225,11 @@ func (p *peerConn) dial() (*clientConn, error) {
 	if err = p.endpoint.verifyPeer(conn, p.remote.node); err == nil {
 		peer, unjoined, err = clientHandshake(conn, self)
 	}
-	if onForeignPeer := p.endpoint.config.OnForeignPeer; isForeign(err) && onForeignPeer != nil {
+	if onForeignPeer := p.endpoint.config.OnForeignPeer; isRejected(err, otherCluster) && onForeignPeer != nil {
 		onForeignPeer(p.remote.node, peer.cluster)
+	}
+	if onSuperseded := p.endpoint.config.OnSuperseded; isRejected(err, supersededCluster) && onSuperseded != nil {
+		onSuperseded(p.remote.node, peer.peer(), peer.cluster)
 	}
 	if !stop() || err != nil {
 		_ = conn.Close()

@@ -113,6 +113,9 @@ type Point struct {
 
 	SliceBytes int64 `json:"sliceBytes,omitempty"` // of the copies that the chain names, which Bytes leaves out
 	OwnSlices  bool  `json:"ownSlices,omitempty"`  // The copies are in the chain's directory.
+
+	// Addresses are the nodes' cluster addresses, at which a take-over asks whether the cluster still works.
+	Addresses map[int32]string `json:"addresses,omitempty"`
 }
 
 // LacksSlices reports whether a restore keeps records on the disk that the cluster had in its tier.

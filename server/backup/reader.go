@@ -74,6 +74,24 @@ func OpenChain(ctx context.Context, store blob.Store, name string, at time.Time)
 	return r, nil
 }
 
+// RelatedClusters returns the IDs of the point's cluster, and of those in the location that came from it through
+// restores and recoveries. One of them is the cluster that a restore of the point replaces.
+func (r *Reader) RelatedClusters() []string {
+	clusters := map[string]clusterChains{}
+	for _, c := range r.chains {
+		clusters[c.Cluster] = append(clusters[c.Cluster], c)
+	}
+	related := []string{r.Cluster}
+	for i := 0; i < len(related); i++ {
+		for id, chains := range clusters {
+			if ancestor := clusters[related[i]]; len(ancestor) > 0 && !slices.Contains(related, id) && chains.cameFrom(ancestor) {
+				related = append(related, id)
+			}
+		}
+	}
+	return related
+}
+
 // Size returns how many bytes of entries the point has, including the dead ones.
 func (r *Reader) Size() int64 { return r.size }
 

@@ -11,9 +11,9 @@ import (
 )
 
 // Restore takes the place of Start: it fills an empty directory with a backup, as
-// replication.Node.Restore describes, and lets erase apply the later erasures. Only Close may be called
-// afterwards.
-func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, restore meta.Restore, erase func(*recovery.Restored) error) error {
+// replication.Node.Restore describes, and lets erase apply the later erasures. The new cluster takes
+// over from those in supersedes. Only Close may be called afterwards.
+func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, restore meta.Restore, supersedes []string, erase func(*recovery.Restored) error) error {
 	node := b.config.Replication
 	return node.Restore(b.newStateMachine, backup, func() error {
 		restored, err := recovery.OpenRestored(b.config.Index, node.Shards())
@@ -23,7 +23,7 @@ func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, resto
 		if err != nil {
 			return err
 		}
-		nodes, err := node.ResetRegistry(restored.View().Registry(), false)
+		nodes, err := node.ResetRegistry(restored.View().Registry(), false, supersedes)
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,10 @@ import (
 	"github.com/stela-db/stela/server/restore"
 )
 
-var _ replication.StateChecker = (*shardStateMachine)(nil)
+var (
+	_ replication.StateChecker = (*shardStateMachine)(nil)
+	_ replication.Advancer     = (*shardStateMachine)(nil)
+)
 
 // restorable returns the shard's part of the index, for package restore.
 func (m *shardStateMachine) restorable() restore.Shard {
@@ -48,6 +51,11 @@ func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries re
 	err = m.load()
 	m.incomplete = err != nil
 	return err
+}
+
+// Advance implements replication.Advancer.
+func (m *shardStateMachine) Advance(at record.Index) error {
+	return m.updateIndex(func(b *index.Batch) { b.SetApplied(m.shard.id, at) })
 }
 
 // errRestoring makes a reader use another node.

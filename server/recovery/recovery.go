@@ -50,6 +50,10 @@ type Config struct {
 	LostSlices map[record.Shard][]layout.Slice
 	// DiscardedEnds are the ends of partitions in entries that were discarded before they reached the index.
 	DiscardedEnds map[record.Partition]record.Offset
+	// Leftovers are entries in the log that will never be applied.
+	Leftovers map[record.Shard][]record.Index
+	// TrustsIndex says that the log has all records of the index. Repair then reads Entries only for transactions.
+	TrustsIndex bool
 }
 
 // A Report lists what Repair found.
@@ -61,6 +65,8 @@ type Report struct {
 	// UnknownPartitions counts the partitions with records whose creation the metadata has lost.
 	// The node removes them when it starts.
 	UnknownPartitions int
+	// Ends has the offset at which the new history begins in each partition, by topic.
+	Ends map[string][]record.Offset
 }
 
 // A LostRange holds the records of a partition from offset From up to, but not including, To.
@@ -80,6 +86,8 @@ type repair struct {
 	truncated map[record.Partition]bool          // partitions that lost their newest records
 	ends      map[record.Partition]record.Offset // after the repair
 	used      meta.Usage                         // what the data shards know
+
+	hasTransactional bool // A partition has had a transaction.
 }
 
 // Repair changes the index so that its shards agree with the log and with each other.
@@ -93,6 +101,9 @@ func Repair(config Config) (*Report, error) {
 		return nil, err
 	}
 	for shard := range r.shards {
+		if err := r.skipLeftovers(shard); err != nil {
+			return nil, fmt.Errorf("shard %d: skip fetched entries: %w", shard, err)
+		}
 		if err := r.dropLostSlices(shard); err != nil {
 			return nil, fmt.Errorf("shard %d: drop lost slices: %w", shard, err)
 		}
@@ -101,6 +112,7 @@ func Repair(config Config) (*Report, error) {
 		}
 	}
 	r.reportDiscarded()
+	r.reportEnds()
 	r.Intact = r.Intact && len(r.Records) == 0
 	if err := r.reconcileTransactions(); err != nil {
 		return nil, fmt.Errorf("reconcile transactions: %w", err)

@@ -65,6 +65,9 @@ func (r *repair) reconcileTransactions() error {
 			return fmt.Errorf("shard %d: %w", shard, err)
 		}
 	}
+	if r.TrustsIndex && !r.hasTransactional && len(c.states)+len(c.suspects) == 0 {
+		return nil
+	}
 	// The log may hold millions of transactions, so each pass keeps only what the next one needs.
 	for _, pass := range []func() error{c.findProgress, c.findCommits, c.findRecords} {
 		if err := pass(); err != nil {

@@ -21,7 +21,7 @@ const reopened = math.MaxInt64
 
 // truncateLost removes from a shard's partitions what the retained entries do not hold.
 func (r *repair) truncateLost(shard record.Shard) error {
-	retained, err := restore.Shard{ID: shard, Index: r.Index}.RetainedOffsets(r.Entries(shard))
+	retained, err := r.retainedOffsets(shard)
 	if err != nil {
 		return err
 	}
@@ -37,6 +37,7 @@ func (r *repair) truncateLost(shard record.Shard) error {
 				r.used.Dropped = append(r.used.Dropped, id)
 				return nil
 			}
+			r.hasTransactional = r.hasTransactional || row.Transactional
 			if row.Converted {
 				r.used.Converted = append(r.used.Converted, id)
 			}
@@ -55,6 +56,39 @@ func (r *repair) truncateLost(shard record.Shard) error {
 			return err
 		}
 		return r.reconcileStreams(batch, shard, retained)
+	})
+}
+
+// retainedOffsets returns the offsets that the log and the tier have of a shard's partitions.
+func (r *repair) retainedOffsets(shard record.Shard) (map[record.Partition]restore.Ranges, error) {
+	if !r.TrustsIndex {
+		return restore.Shard{ID: shard, Index: r.Index}.RetainedOffsets(r.Entries(shard))
+	}
+	retained := map[record.Partition]restore.Ranges{}
+	return retained, r.scan(shard, []byte{kinds.RowPartition}, func(key, value []byte) error {
+		id, ok := layout.ParsePartitionKey(key)
+		row, err := layout.ParsePartitionRow(value)
+		if err != nil || !ok {
+			return err
+		}
+		last, found, err := r.Index.LastRun(id)
+		if found {
+			row.HighWatermark = max(row.HighWatermark, last.Last+1)
+		}
+		if row.HighWatermark > 0 {
+			retained[id] = restore.Ranges{{Last: row.HighWatermark - 1}}
+		}
+		return err
+	})
+}
+
+// skipLeftovers keeps a rebuild of the index from taking a shard's leftovers for applied entries.
+func (r *repair) skipLeftovers(shard record.Shard) error {
+	return r.update(func(batch *index.Batch) error {
+		for _, entry := range r.Leftovers[shard] {
+			batch.Put(shard, layout.SkippedKey(entry), nil)
+		}
+		return nil
 	})
 }
 
@@ -79,7 +113,7 @@ func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id re
 		}
 		from = max(from, present.Last+1)
 	}
-	if len(kept) > 0 && row.Rewritten {
+	if row.Rewritten {
 		row.Compacted = cleaner.Compacted{}
 		batch.Put(shard, layout.PartitionKey(id), row.Append(nil))
 	}
@@ -105,6 +139,15 @@ func (r *repair) reportDiscarded() {
 	for _, id := range slices.Sorted(maps.Keys(r.DiscardedEnds)) {
 		if from, to := r.ends[id], r.DiscardedEnds[id]; from < to {
 			r.addLoss(id, from, to)
+		}
+	}
+}
+
+func (r *repair) reportEnds() {
+	r.Ends = map[string][]record.Offset{}
+	for topic := range r.view.Topics() {
+		for _, p := range topic.Partitions {
+			r.Ends[topic.Name] = append(r.Ends[topic.Name], r.ends[p.Partition])
 		}
 	}
 }

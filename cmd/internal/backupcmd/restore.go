@@ -29,12 +29,14 @@ type restoreReport struct {
 	Bytes         int64  `json:"bytes"`
 	ColdBytes     int64  `json:"coldBytes,omitempty"`
 	LaterErasures int    `json:"laterErasures"`
+	TakeOver      bool   `json:"takeOver"`
 }
 
 // NewRestore returns the command 'stela restore'.
 func NewRestore(g *cli.Globals) *cobra.Command {
 	var request backups.Request
 	var config server.RestoreConfig
+	var takeOver bool
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION --data DIRECTORY",
 		Short: "Restore a backup, as of now or of an earlier time",
@@ -48,9 +50,14 @@ empty directories. Retention is paused, so that old records do not expire before
 you have seen them. The cold records of tiered topics go to --tier, which must be
 empty; the old cluster's tier is not needed.
 
+Add --take-over if the old nodes may return. They then stop when they find a node
+of the new cluster at the address of one of theirs, and keep their data. A
+take-over is refused while they have a leader. Leave the flag out for a drill.
+
 ` + backups.LocationHelp,
 		Example: `  stela restore --from s3://backups/stela --data /var/lib/stela
-  stela restore --from /var/backups/stela --at '2026-11-22 10:00' --data old`,
+  stela restore --from /var/backups/stela --at '2026-11-22 10:00' --data old
+  stela restore --from s3://backups/stela --data /var/lib/stela --node 3 --take-over`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -63,6 +70,9 @@ empty; the old cluster's tier is not needed.
 			}
 			request.Getenv, request.Progress = g.Getenv, g.Err
 			config.Unerased = OnUnerased(g, cmd, "")
+			if takeOver {
+				config.TakeOver = &server.TakeOver{Certs: g.Certs}
+			}
 			return restoreBackup(cmd.Context(), g, request, config)
 		},
 	}
@@ -73,6 +83,7 @@ empty; the old cluster's tier is not needed.
 	flags.StringVar(&config.Data, "data", "", "the data `directory`, which must be empty or new")
 	flags.StringVar(&config.Tier.Location, "tier", "", "an empty `location` for the new cluster's tier")
 	flags.Int32Var(&config.Node, "node", server.DefaultNode, "the number of the node that will use the directory")
+	flags.BoolVar(&takeOver, "take-over", false, "make the nodes of the old cluster stop when they return")
 	return cmd
 }
 
@@ -93,7 +104,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	r := restoreReport{
 		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
-		ColdBytes: restored.ColdBytes,
+		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil,
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
@@ -106,6 +117,11 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		t.Add("in the tier", backups.Bytes(r.ColdBytes))
 	}
 	t.Add("later erasures", r.LaterErasures)
+	if r.TakeOver {
+		t.Add("take-over", fmt.Sprintf("the old nodes stop when they reach this node at the --raft address of their node %d, and keep their data; until then they may take writes", r.Node))
+	} else {
+		t.Add("take-over", "no; if this node replaces a cluster whose nodes may return, restore with --take-over, so that they stop instead of this node")
+	}
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), withTier))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.Print(r, t)

@@ -3,6 +3,7 @@ package offlinecmd
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/servecmd"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server"
 )
 
@@ -30,6 +32,12 @@ type recoverReport struct {
 	Corrected         []string             `json:"corrected"` // a subset of Damaged
 	Transactions      []recoverTransaction `json:"transactions"`
 	UnknownPartitions int                  `json:"unknownPartitions"`
+
+	TakeOver   bool                       `json:"takeOver"`
+	Quick      bool                       `json:"quick"`
+	Superseded []string                   `json:"superseded,omitempty"` // clusters
+	WasFenced  bool                       `json:"wasFenced,omitempty"`
+	Ends       map[string][]record.Offset `json:"ends,omitempty"` // after a take-over
 }
 
 type recoverRecord struct {
@@ -43,7 +51,7 @@ type recoverRecord struct {
 // NewRecover returns the command 'stela recover'.
 func NewRecover(g *cli.Globals) *cobra.Command {
 	var data, location string
-	var accept bool
+	var accept, takeOver bool
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Show what a stopped node has lost, or accept the loss",
@@ -57,25 +65,32 @@ Two situations need this command:
   start it with its usual flags. Then start the others with empty directories
   and --join with this node's --raft address, and they catch up.
 
+Add --take-over if the other nodes may return, as after the loss of a region.
+They then stop when they find this node at its usual address, and keep their
+data. A take-over is quick if the directory is whole, and is refused while the
+others have a leader. Leave the flag out for a drill on a copy.
+
 The command also lists the transactions that the recovery ends, and the torn
-ones: committed transactions that may have lost some of their records. It reads
-the whole log, and lists the places where records are damaged.
+ones: committed transactions that may have lost some of their records. Except
+in a quick take-over, it reads the whole log, and lists the damaged places.
 
 As long as a majority of the nodes have their data, the cluster repairs the
 others automatically. Before accepting a loss, copy the directory if you have
 the space.`,
 		Example: `  stela recover --data /var/lib/stela
-  stela recover --data /var/lib/stela --accept-loss`,
+  stela recover --data /var/lib/stela --accept-loss
+  stela recover --data /var/lib/stela --accept-loss --take-over`,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return recoverFolder(g, data, location, accept) },
+		RunE: func(*cobra.Command, []string) error { return recoverFolder(g, data, location, accept, takeOver) },
 	}
 	cmd.Flags().StringVar(&data, "data", server.DefaultData, "the stopped node's data `directory`")
 	cmd.Flags().StringVar(&location, "tier", "", "the `location` of the node's tier, if it has one; slices that are missing there count as lost")
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "accept the missing data as lost, and update the data directory")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "make the other nodes stop when they return, and skip the search for damage if the directory is whole")
 	return cmd
 }
 
-func recoverFolder(g *cli.Globals, data, location string, accept bool) error {
+func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool) error {
 	cold, err := backups.OpenTier(location, g.Getenv)
 	if err != nil {
 		return err
@@ -92,7 +107,11 @@ func recoverFolder(g *cli.Globals, data, location string, accept bool) error {
 			fmt.Fprintf(g.Err, "checking the log: %d of %d MiB\n", done>>20, total>>20)
 		}
 	}
-	found, err := server.Recover(server.RecoverConfig{Data: data, Tier: cold, Logger: logger, Accept: accept, Progress: &progress})
+	config := server.RecoverConfig{Data: data, Tier: cold, Logger: logger, Accept: accept, Progress: &progress}
+	if takeOver {
+		config.TakeOver = &server.TakeOver{Certs: g.Certs}
+	}
+	found, err := server.Recover(config)
 	if errors.Is(err, syscall.EIO) {
 		return command.WithHint(err, "copy the directory to a sound disk with a tool that skips bad blocks, such as ddrescue, and recover the copy")
 	}
@@ -100,7 +119,9 @@ func recoverFolder(g *cli.Globals, data, location string, accept bool) error {
 		return servecmd.ExplainServe(err)
 	}
 	report := newRecoverReport(data, found, accept)
-	report.Tier = location
+	if report.Tier, report.TakeOver = location, takeOver; takeOver {
+		report.Ends = found.Ends
+	}
 	return g.Print(report, report.tables()...)
 }
 
@@ -108,6 +129,7 @@ func newRecoverReport(data string, found *server.Recovery, accepted bool) recove
 	report := recoverReport{
 		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Damaged: found.Damaged,
 		Corrected: found.Corrected, Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
+		Quick: found.Quick, Superseded: found.Superseded, WasFenced: found.WasFenced,
 	}
 	for i := range found.Transactions {
 		report.Transactions = append(report.Transactions, newRecoverTransaction(&found.Transactions[i]))
@@ -135,6 +157,12 @@ func (r *recoverReport) tables() []*command.Table {
 	if r.Cluster {
 		head.Add("other nodes", "records that only they had are lost as well")
 	}
+	if r.Quick {
+		head.Add("not checked", "the older part of the log, and the tier; the running node searches its log for damage")
+	}
+	if text := r.takeOver(); text != "" {
+		head.Add("take-over", text)
+	}
 	if r.UnknownPartitions > 0 {
 		head.Add("newest topics", fmt.Sprintf("the records of %d partitions are lost, because the metadata ends before their creation", r.UnknownPartitions))
 	}
@@ -153,7 +181,38 @@ func (r *recoverReport) tables() []*command.Table {
 	if len(r.Transactions) > 0 {
 		tables = append(tables, transactionTable(r.Transactions))
 	}
+	if r.fences() && len(r.Ends) > 0 {
+		rows := &command.Table{Header: []string{"TOPIC", "NEXT OFFSET IN EACH PARTITION"}}
+		for _, topic := range slices.Sorted(maps.Keys(r.Ends)) {
+			rows.Add(topic, strings.Trim(fmt.Sprint(r.Ends[topic]), "[]"))
+		}
+		tables = append(tables, rows)
+	}
 	return tables
+}
+
+// fences reports whether the recovery stops the nodes of a former cluster.
+func (r *recoverReport) fences() bool { return r.TakeOver && len(r.Superseded) > 0 }
+
+// takeOver says what happens when the other nodes return, or returns "" if there are none.
+func (r *recoverReport) takeOver() string {
+	switch {
+	case r.fences():
+		return "the former nodes stop when they reach this node at its usual address, and keep their data; until then they may take writes, so move the clients"
+	case r.TakeOver:
+		return "the directory knows no former cluster, so this node stops no other"
+	case r.Cluster && !r.WasFenced:
+		return "no; if the other nodes may return, run this command with --take-over, so that they stop instead of this node"
+	}
+	return ""
+}
+
+// acceptCommand returns the command that does what the report describes.
+func (r *recoverReport) acceptCommand() string {
+	if r.TakeOver {
+		return fmt.Sprintf("'stela recover --data %s --accept-loss --take-over'", r.Data)
+	}
+	return fmt.Sprintf("'stela recover --data %s --accept-loss'", r.Data)
 }
 
 func (r *recoverReport) missing() string {
@@ -164,10 +223,10 @@ func (r *recoverReport) missing() string {
 }
 
 func (r *recoverReport) next() string {
-	complete := !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
+	complete := !r.Accepted && !r.Cluster && !r.WasFenced && !r.fences() && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
 	switch {
 	case complete && len(r.Corrected) > 0:
-		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' writes the corrections", r.Data)
+		return "nothing was changed; " + r.acceptCommand() + " writes the corrections"
 	case complete && len(r.Damaged) > 0:
 		return "restore the damaged files from a backup, or start the node: it serves all records but the damaged ones"
 	case complete:
@@ -175,7 +234,11 @@ func (r *recoverReport) next() string {
 	case !r.Accepted && r.Tier != "":
 		return "nothing was changed; 'stela tier verify' repairs slices from a backup, and this command with --accept-loss accepts the loss"
 	case !r.Accepted:
-		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)
+		return "nothing was changed; " + r.acceptCommand() + " accepts the loss"
+	case r.fences():
+		return "start this node with --raft at its usual address, without --peers and --join; then others with empty directories and --join to this one"
+	case r.WasFenced:
+		return "start this node on other ports, without --peers, --join and --backup, and read the writes that the new cluster lacks with 'stela consume'"
 	case r.Cluster:
 		return "stop the other nodes; start this node as before, then the others with empty directories and --join to this one"
 	}

@@ -56,3 +56,17 @@ func TestRecoverListsTransactions(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoverSaysWhenToTakeOver(t *testing.T) {
+	for want, report := range map[string]recoverReport{
+		"run this command with --take-over":           {Cluster: true, Accepted: true},
+		"--accept-loss --take-over' accepts the loss": {Cluster: true, TakeOver: true, Superseded: []string{"a"}},
+		"at its usual address, without --peers":       {Cluster: true, Accepted: true, TakeOver: true, Superseded: []string{"a"}},
+		"this node stops no other":                    {Accepted: true, TakeOver: true},
+		"start this node on other ports":              {Cluster: true, Accepted: true, WasFenced: true},
+	} {
+		if head := fmt.Sprint(report.tables()[0]); !strings.Contains(head, want) {
+			t.Errorf("%q is missing in %s", want, head)
+		}
+	}
+}

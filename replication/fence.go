@@ -1,0 +1,144 @@
+package replication
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/stela-db/stela/internal/members"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication/transport"
+)
+
+// A take-over lists the former cluster as superseded in the registry, which all nodes of the new cluster get.
+// They tell each node of that cluster that dials them. Such a node is then fenced: it stores a mark, stops,
+// and does not start again. It keeps its data, which may have writes that the new cluster lacks.
+//
+// A node is fenced only by the response from an address at which it expects a peer. It is never fenced by a
+// caller, so a drill on a copy at another address cannot stop it.
+
+const (
+	fenceName     = "fenced" // in the data directory: a successor as JSON
+	maxFenceBytes = 1 << 10
+	// fenceTimeout limits the wait for the mark, because the node may acknowledge writes until it stops.
+	fenceTimeout = time.Second
+)
+
+// errSuperseded is the result of a request to a node whose cluster has taken over from this node's.
+var errSuperseded = errors.New("the node there has taken over from this cluster")
+
+// A successor is the node of the new cluster that has fenced this one.
+type successor struct {
+	Cluster string `json:"cluster"`
+	Address string `json:"address"`
+}
+
+// FencedError is returned by CheckNotFenced and Start, and passed to Config.Fatal, once another cluster has
+// taken over from the node's.
+type FencedError struct {
+	Dir     string
+	Cluster string // that has taken over
+	Address string // of one of its nodes
+}
+
+// Error implements error.
+func (e *FencedError) Error() string {
+	return fmt.Sprintf("this node is fenced, because the node at %s has taken over from its cluster; %s is kept, and may have writes that the new cluster lacks: "+
+		"to read them, run 'stela recover --data %[2]s --accept-loss', and start the node on other ports without --peers, --join and --backup; "+
+		"to reuse the machine, start it with an empty directory and --join %[1]s", e.Address, e.Dir)
+}
+
+// CheckNotFenced returns a *FencedError if a data directory has the mark. Only Recover removes that.
+func CheckNotFenced(fs log.FS, dir string) error {
+	b, err := readFile(fs, fs.PathJoin(dir, fenceName), maxFenceBytes)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	by := successor{Address: "ADDRESS"}
+	_ = json.Unmarshal(b, &by) // A damaged mark counts too.
+	return &FencedError{Dir: dir, Cluster: by.Cluster, Address: by.Address}
+}
+
+// A fence stops its node when another cluster has taken over.
+type fence struct {
+	node   *Node
+	marked atomic.Bool // One goroutine stores the mark, although several connections may get the news.
+}
+
+// onSuperseded is called by the transport when the node at a peer's address has taken over.
+func (f *fence) onSuperseded(peer int32, responder transport.Peer, cluster [16]byte) {
+	if !f.heeds(peer, responder) {
+		return
+	}
+	if by := (successor{formatCluster(cluster), f.node.Addresses()[peer]}); !f.marked.Swap(true) {
+		f.node.config.Fatal(f.mark(by))
+	}
+}
+
+// afterGreeting returns an error if a successor's response to a greeting fences this node.
+func (f *fence) afterGreeting(address string, response *joinResponse) error {
+	for peer, known := range f.node.Addresses() {
+		if known != address || !f.heeds(peer, response.Location.Peer) {
+			continue
+		}
+		if by := (successor{response.Successor, address}); !f.marked.Swap(true) {
+			return f.mark(by)
+		}
+	}
+	return nil
+}
+
+// heeds reports whether a response from a peer's address counts. The address of an abandoned joiner may be put
+// to any use, so only the joiner itself counts there.
+func (f *fence) heeds(peer int32, responder transport.Peer) bool {
+	n := f.node
+	if peer == n.config.Node || n.Addresses()[peer] == "" {
+		return false
+	}
+	if n.Registry().State(peer) != members.Joining || n.IsConfigured(peer) {
+		return true
+	}
+	in := n.Group(record.Metadata).currentInstance()
+	if in == nil {
+		return false
+	}
+	member, _ := findMember(in.servers(), responder)
+	return member != nil
+}
+
+// mark stores the mark, and returns the error with which the node must stop.
+func (f *fence) mark(by successor) error {
+	config := &f.node.config
+	fenced := &FencedError{Dir: config.Dir, Cluster: by.Cluster, Address: by.Address}
+	defer time.AfterFunc(fenceTimeout, func() { config.Fatal(fenced) }).Stop()
+	b, _ := json.Marshal(by) // It has only strings.
+	return errors.Join(fenced, writeFile(config.FS, config.FS.PathJoin(config.Dir, fenceName), b))
+}
+
+// hasSuperseded reports whether this node's cluster has taken over from another one.
+func (n *Node) hasSuperseded(cluster [16]byte) bool {
+	return slices.Contains(n.Registry().Superseded, formatCluster(cluster))
+}
+
+// fencingResponse responds to a greeting or an application from a superseded cluster.
+//
+// Release 0.5.0 knows no fence. It does exit at its start if it is told that it runs elsewhere already, and
+// prints that place, so the place carries the real reason.
+func (n *Node) fencingResponse() []byte {
+	cluster, _ := n.Cluster()
+	const reason = "has taken over from this node's cluster: keep this directory, which may have writes that the new cluster lacks"
+	b, _ := json.Marshal(joinResponse{ // It has only strings and numbers.
+		Successor: cluster, Location: location{Peer: n.self()},
+		Refused: true, Error: fmt.Sprintf("node %d %s", n.config.Node, reason),
+		RunsAt: fmt.Sprintf("%s [correction: the node there %s, and ignore the rest of this message]", n.ownAddress(), reason),
+	})
+	return b
+}

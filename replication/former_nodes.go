@@ -1,0 +1,66 @@
+package replication
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	iofs "io/fs"
+
+	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/replication/transport"
+)
+
+// Before a take-over, the command asks the former nodes whether their cluster still works. The registry has no
+// addresses while the nodes are those of the flags, so a running node notes them in a file.
+const addressesName = "addresses" // in the data directory: JSON
+
+// noteAddresses stores the addresses of the cluster's nodes. The node does not need the file, so a failure is
+// only logged.
+func (n *Node) noteAddresses() {
+	fs, addresses := n.config.FS, n.Addresses()
+	if len(addresses) < 2 {
+		return
+	}
+	path := fs.PathJoin(n.config.Dir, addressesName)
+	b, _ := json.Marshal(addresses) // It has only strings and numbers.
+	if stored, err := readFile(fs, path, maxRegistryBytes); err == nil && bytes.Equal(stored, b) {
+		return
+	}
+	if err := writeFile(fs, path, b); err != nil {
+		n.config.Logger.Warn("cannot note the addresses of the nodes", "error", err)
+	}
+}
+
+// ReadAddresses returns the cluster addresses of the nodes, as far as a stopped node's directory has them.
+func ReadAddresses(fs log.FS, dir string) (map[int32]string, error) {
+	known, err := ReadRegistry(fs, dir)
+	if err != nil {
+		return nil, err
+	}
+	b, err := readFile(fs, fs.PathJoin(dir, addressesName), maxRegistryBytes)
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
+		return nil, err
+	}
+	var noted map[int32]string
+	_ = json.Unmarshal(b, &noted) // A damaged file must not prevent a recovery.
+	return known.Addresses(noted), nil
+}
+
+// AskForLeader asks the node at a cluster address for its cluster's ID, and whether that has a leader. A node of
+// release 0.5.0 always seems to have one. The caller poses as a node without a cluster that does not apply, which
+// has no effect on any node. Its number must be that of its certificate.
+func AskForLeader(ctx context.Context, over network.Network, as int32, address string) (cluster string, hasLeader bool, err error) {
+	self := transport.Peer{Node: as}
+	_, _ = rand.Read(self.Incarnation[:]) // It never fails.
+	endpoint := transport.New(transport.Config{Self: self, Network: over}, [16]byte{})
+	defer func() { _ = endpoint.Close() }() // It has no listener whose closing could fail.
+	b, id, err := endpoint.Join(ctx, address, []byte("{}"))
+	var response joinResponse
+	if err == nil {
+		err = json.Unmarshal(b, &response)
+	}
+	return formatCluster(id), !response.Leaderless, err
+}

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/replication"
+)
+
+// formerNodeTimeout is how long a take-over waits for the nodes of a region that has gone silent.
+const formerNodeTimeout = 2 * time.Second
+
+// TakeOver makes the result of Recover or Restore replace its former cluster. The nodes of that cluster stop
+// with a *FencedError when they find a node of the new one at a peer's address, and keep their data.
+// Nothing is changed if one of them responds and has a leader.
+type TakeOver struct {
+	// Certs is the node's directory of certificates. It is needed only if a former node responds with TLS.
+	Certs   string
+	Network network.Network // default: TCP
+}
+
+// FencedError is returned by New and Run, and passed to Config.Fatal, once another cluster has taken over from
+// the node's. Only Recover makes the directory usable again.
+type FencedError = replication.FencedError
+
+// A takeOverCheck keeps a take-over from replacing a cluster that works.
+type takeOverCheck struct {
+	*TakeOver
+	node     int32    // that takes over
+	clusters []string // that it supersedes
+	logger   *slog.Logger
+}
+
+// run asks the nodes at some cluster addresses.
+func (c takeOverCheck) run(ctx context.Context, addresses map[int32]string) error {
+	if len(addresses) == 0 {
+		c.logger.Warn("the addresses of the former nodes are unknown, so they were not asked whether their cluster still works")
+	}
+	ctx, cancel := context.WithTimeout(ctx, formerNodeTimeout)
+	defer cancel()
+	errs := make([]error, len(addresses))
+	var all sync.WaitGroup
+	for i, node := range slices.Sorted(maps.Keys(addresses)) {
+		all.Go(func() { errs[i] = c.ask(ctx, node, addresses[node]) })
+	}
+	all.Wait()
+	return cmp.Or(errs...)
+}
+
+func (c takeOverCheck) ask(ctx context.Context, node int32, address string) error {
+	plain := c.Network
+	if plain.Dial == nil {
+		plain = network.TCP()
+	}
+	cluster, hasLeader, err := replication.AskForLeader(ctx, plain, c.node, address)
+	if err != nil && requiresTLS(ctx, plain, address) {
+		var secured network.Network
+		if secured, err = c.secure(plain); err == nil {
+			cluster, hasLeader, err = replication.AskForLeader(ctx, secured, c.node, address)
+		}
+		if err != nil {
+			return fmt.Errorf("node %d runs at %s, and cannot be asked whether its cluster still works (%s); stop it, or pass --certs with the certificates of node %d%s",
+				node, address, err.Error(), c.node, unchanged)
+		}
+	}
+	if err == nil && hasLeader && slices.Contains(c.clusters, cluster) {
+		return fmt.Errorf("the cluster still works, since node %d at %s has a leader; stop its nodes to replace it, or leave out --take-over for a drill%s",
+			node, address, unchanged)
+	}
+	return nil
+}
+
+func (c takeOverCheck) secure(plain network.Network) (network.Network, error) {
+	if c.Certs == "" {
+		return plain, errors.New("it requires TLS")
+	}
+	own, err := certs.OpenNode(c.Certs, c.node, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return plain, err
+	}
+	return own.Between(plain, c.node, false, c.logger), nil
+}
+
+// requiresTLS reports whether a server shows a certificate at an address. A proxy in front of a dead node
+// accepts connections too, but shows none.
+func requiresTLS(ctx context.Context, over network.Network, address string) bool {
+	conn, err := network.DialTLS(ctx, address, over.Dial, &tls.Config{})
+	if err == nil {
+		_ = conn.Close()
+	}
+	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	return err == nil || isUntrusted
+}
