@@ -81,6 +81,8 @@ func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
 	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
 	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)
+	n.endpoint.Handle(kinds.CallPlanFetches, false, n.handlePlanFetches)
+	n.endpoint.Handle(kinds.CallFitToLead, false, n.preference.handleFitToLead)
 	n.endpoint.Handle(kinds.CallAcknowledged, false, n.handleAcknowledged)
 	n.endpoint.Handle(kinds.CallHasLeader, false, n.handleHasLeader)
 	n.endpoint.Handle(kinds.CallLeaderContact, false, n.leaderWatch.handleLeaderContact)

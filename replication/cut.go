@@ -35,13 +35,14 @@ type Cut struct {
 }
 
 // Cut takes a cut, and returns once this node has applied its entries. Proposals wait for about one
-// round trip, and at most for limit. now tells the time of day. The caller may retry after any error.
+// round trip, and at most for limit plus two. now tells the time of day. The caller may retry after any error.
 func (n *Node) Cut(ctx context.Context, limit time.Duration, now func() time.Time) (*Cut, error) {
 	ctx, cancel := context.WithTimeout(ctx, cutTimeout)
 	defer cancel()
 	cut := &Cut{Indexes: make([]record.Index, n.Shards()+1)}
 	requests := map[int32][]byte{}
 	id := binary.LittleEndian.AppendUint64(nil, rand.Uint64())
+	limit += 2 * n.endpoint.LongestRoundTrip() // The leaders are asked in two waves.
 	for shard := range cut.Indexes {
 		g := n.Group(record.Shard(shard))
 		leader := g.Leader().Node

@@ -62,7 +62,8 @@ func (in *raftInstance) updateElectionTimeout() {
 
 // candidacyDelay returns the delay between the candidates that take turns after a leader has failed.
 func (in *raftInstance) candidacyDelay() time.Duration {
-	return candidacyInterval + syncsBeforeCandidacy*in.group.node.config.Log.TypicalSync()
+	n := in.group.node
+	return candidacyInterval + syncsBeforeCandidacy*n.config.Log.TypicalSync() + n.endpoint.LongestRoundTrip()
 }
 
 // startedElectionIn reports whether this node recently started an election in the given term or a later one. With slow

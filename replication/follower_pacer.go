@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication/transport"
 )
 
 const (
@@ -60,9 +61,13 @@ func (p *FollowerPacer) Wait(proposed int) {
 }
 
 // followerLags reports whether a follower that progresses needs entries that are not in memory any more, or will not be soon.
+// A distant follower does not count, because its link may be slower than the writes for good.
 func (p *FollowerPacer) followerLags() bool {
 	tail, lags := p.group.node.config.Log.TailLimit(), false
 	p.group.eachFollower(func(id raft.ServerID, match record.Index) {
+		if peer, err := transport.ParseServerID(id); err == nil && p.group.node.endpoint.IsDistant(peer.Node) {
+			return
+		}
 		if before := p.followers[id]; before.match != match {
 			p.followers[id] = followerPace{match, p.looked}
 		} else if p.looked.Sub(before.at) > maxFollowerPause {

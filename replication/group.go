@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -359,23 +360,65 @@ const (
 	transferBackoff = 20 * time.Millisecond
 )
 
-// mostCaughtUpVoter returns the connected voter with the highest match index, or "". (Raft might choose one
-// that has not answered in this term.) Reluctant nodes come last.
-func (in *raftInstance) mostCaughtUpVoter() raft.ServerID {
-	var best raft.ServerID
-	most, least := record.Index(0), math.MaxInt
-	servers := in.raft.GetConfiguration().Configuration().Servers
-	for _, p := range in.group.node.endpoint.Peers() {
-		member, _ := findMember(servers, p.Peer)
-		if !p.Connected || member == nil || member.Suffrage != raft.Voter {
-			continue
-		}
-		match, reluctance := in.transport.Match(member.ID), in.group.node.reluctance(p.Node)
-		if match > 0 && (reluctance < least || reluctance == least && match > most) {
-			best, most, least = member.ID, match, reluctance
+// A transferTarget is a connected voter that has responded in this term.
+type transferTarget struct {
+	transport.Peer
+	match      record.Index
+	isCaughtUp bool
+	reluctance int
+}
+
+// successors returns the best one first: it is nearly caught up, is the least reluctant, and has the most entries.
+func (in *raftInstance) successors() (all []transferTarget) {
+	g, voters := in.group, in.voters()
+	for _, p := range g.node.endpoint.Peers() {
+		if match := in.transport.Match(p.ServerID()); p.Connected && match > 0 && slices.Contains(voters, p.Peer) {
+			all = append(all, transferTarget{p.Peer, match, g.isNearlyCaughtUp(in, p.Peer), g.node.reluctance(p.Node)})
 		}
 	}
-	return best
+	slices.SortStableFunc(all, func(a, b transferTarget) int {
+		switch {
+		case a.isCaughtUp == b.isCaughtUp:
+			return cmp.Or(cmp.Compare(a.reluctance, b.reluctance), cmp.Compare(b.match, a.match))
+		case a.isCaughtUp:
+			return -1
+		}
+		return 1
+	})
+	return all
+}
+
+// mostCaughtUpVoter returns the best successor, or "". Raft might choose one that has not responded in this term.
+func (in *raftInstance) mostCaughtUpVoter() raft.ServerID {
+	if all := in.successors(); len(all) > 0 {
+		return all[0].ServerID()
+	}
+	return ""
+}
+
+// Reelect makes the leader stand for election, which raises the term and keeps the shard on this node. It holds
+// back proposals meanwhile, so that none has an unknown outcome.
+func (g *Group) Reelect(ctx context.Context) {
+	select {
+	case g.proposeGate <- struct{}{}:
+	case <-ctx.Done():
+		return
+	}
+	defer func() { <-g.proposeGate }()
+	in := g.currentInstance()
+	if in == nil {
+		return
+	}
+	term := in.leaderTerm.Load()
+	if term == 0 || g.Barrier(ctx) != nil {
+		return
+	}
+	in.transport.StartElection()
+	for in.leaderTerm.Load() == term {
+		if !pause(appliedPollInterval, ctx.Done()) {
+			return
+		}
+	}
 }
 
 // Snapshot takes a snapshot, unless nothing has been applied since the last one.
@@ -443,10 +486,16 @@ type Follower struct {
 	Voter bool
 	Match record.Index // highest index known to be replicated
 	Lag   uint64       // in entries
+	// Delay is 0 if it has all committed entries, and otherwise the time since it had. That is UnknownDelay
+	// if it was before this leadership.
+	Delay time.Duration
 
 	// When it last acknowledged an append, and last had all committed entries; zero if not in this leadership.
 	LastAppend, LastCaughtUp time.Time
 }
+
+// UnknownDelay is longer than every known one.
+const UnknownDelay = time.Duration(math.MaxInt64)
 
 // HasApplied reports whether the state machine has all commands up to an entry. Status.Applied may stay
 // below it, because the state machine does not get the entries that begin a term.
@@ -493,6 +542,12 @@ func (g *Group) Status() Status {
 		p := in.transport.Progress(server.ID)
 		f := Follower{Node: peer.Node, Voter: server.Suffrage == raft.Voter, Match: p.Match, LastAppend: p.LastAppend, LastCaughtUp: p.LastCaughtUp}
 		f.Lag = uint64(s.Last - min(f.Match, s.Last))
+		switch {
+		case f.LastCaughtUp.IsZero():
+			f.Delay = UnknownDelay
+		case f.Match < s.Commit:
+			f.Delay = time.Since(f.LastCaughtUp)
+		}
 		s.Followers = append(s.Followers, f)
 	}
 	return s

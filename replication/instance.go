@@ -69,6 +69,7 @@ type raftInstance struct {
 	mu                sync.Mutex // guards the fields below
 	leading           bool       // last value received from notify
 	leadershipChanges uint64     // number of values received from notify
+	leadingSince      time.Time  // when the last one was
 	closing           bool
 	pending           int                            // number of proposals and other futures that Raft has not answered
 	drained           chan struct{}                  // closed when closing is set and pending is 0

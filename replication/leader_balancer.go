@@ -150,8 +150,9 @@ func (b *balancer) leaders() (leads map[int32]int, own []*Group) {
 // transferCandidate returns one of the shards, and a suitable node that is a connected, caught-up voter in it.
 // It returns nil if there is none.
 func (b *balancer) transferCandidate(own []*Group, suits func(node int32) bool) (*raftInstance, transport.Peer) {
+	usual := b.node.preference.reluctance(b.node.config.Node) // Only handOver moves a shard to or from the preferred leaders.
 	for _, p := range b.node.endpoint.Peers() {
-		if !p.Connected || b.node.reluctance(p.Node) > 0 || !suits(p.Node) {
+		if !p.Connected || b.node.reluctance(p.Node) != usual || !suits(p.Node) {
 			continue
 		}
 		for _, g := range own {
@@ -166,7 +167,7 @@ func (b *balancer) transferCandidate(own []*Group, suits func(node int32) bool) 
 // caughtUpVoter returns the id of a connected voter that has nearly all entries, "" for any other node.
 func (g *Group) caughtUpVoter(in *raftInstance, p *transport.PeerStatus) raft.ServerID {
 	member, _ := findMember(in.raft.GetConfiguration().Configuration().Servers, p.Peer)
-	if !p.Connected || member == nil || member.Suffrage != raft.Voter || !g.isNearlyCaughtUp(in, member.ID) {
+	if !p.Connected || member == nil || member.Suffrage != raft.Voter || !g.isNearlyCaughtUp(in, p.Peer) {
 		return ""
 	}
 	return member.ID

@@ -28,7 +28,7 @@ func (in *raftInstance) watchLeadership() {
 		select {
 		case leading := <-in.notify:
 			in.mu.Lock()
-			in.leading = leading
+			in.leading, in.leadingSince = leading, time.Now()
 			in.leadershipChanges++
 			in.leaderTerm.Store(0)
 			in.mu.Unlock()

@@ -82,7 +82,7 @@ const maxUnsyncedBytes = 8 << 20
 // corruptReportInterval limits how often an unreadable entry is reported.
 const corruptReportInterval = 5 * time.Second
 
-// maxTrailingForFollowers limits the number of entries that are kept in the Raft log for connected followers
+// maxTrailingForFollowers limits the number of entries that are kept in the Raft log for followers
 // that are behind. Without them, a follower would need a newer snapshot.
 const maxTrailingForFollowers = 128 << 10
 
@@ -95,7 +95,7 @@ type logStore struct {
 	stable               *stableStore
 	snapshots            *snapshotStore
 	failure              *fatalState
-	lowestFollowerIndex  func() record.Index               // first entry that a connected follower may request, or 0
+	lowestFollowerIndex  func() record.Index               // first entry that a follower may request, or 0
 	onUnreadable         func(error)                       // called at intervals if a follower needs an entry that cannot be read
 	lastReport           atomic.Int64                      // when onUnreadable was last called, in Unix nanoseconds
 	appended             atomic.Bool                       // keyAppended is stored
@@ -151,17 +151,23 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 }
 
 // entriesAfter implements transport.ShardConfig.EntriesAfter. It stops at the present end of the log, so that
-// Raft gets its turn again. An entry of another term means that a new leader has replaced the rest.
+// Raft gets its turn again. An entry of a later term means that a new leader has replaced the rest. One of an
+// earlier term is this leader's only if the log still ends in the leader's term.
 func (s *logStore) entriesAfter(index record.Index, term record.Term) iter.Seq[[]*raft.Log] {
 	return func(yield func([]*raft.Log) bool) {
 		for next, end := index+1, s.shard.Last(); ; {
 			var entries []*raft.Log
 			for ; next <= end && len(entries) < maxAppendEntries; next++ {
 				info, err := s.shard.Info(next)
-				if err != nil || info.Term != term { // Raft deals with an entry that was compacted.
+				if err != nil { // Raft deals with an entry that was compacted.
 					break
 				}
-				entries = append(entries, &raft.Log{Index: uint64(next), Term: uint64(term), Type: raft.LogType(info.Kind)})
+				if info.Term != term {
+					if last, err := s.shard.Info(end); err != nil || last.Term != term {
+						break
+					}
+				}
+				entries = append(entries, &raft.Log{Index: uint64(next), Term: uint64(info.Term), Type: raft.LogType(info.Kind)})
 			}
 			if len(entries) == 0 || !yield(entries) {
 				return
@@ -313,7 +319,7 @@ func (s *logStore) compactThrough(last record.Index) error {
 	return s.DeleteRange(uint64(first), uint64(high))
 }
 
-// compactionLimit returns the last entry to compact, so that connected followers find the entries they need,
+// compactionLimit returns the last entry to compact, so that followers find the entries they need,
 // up to a limit.
 func (s *logStore) compactionLimit(high record.Index) record.Index {
 	needed := s.lowestFollowerIndex()

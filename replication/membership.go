@@ -15,6 +15,9 @@ const (
 	membershipTimeout  = 5 * time.Second
 	// maxVoterLag is the number of entries that a new member may lack when it becomes a voter.
 	maxVoterLag = 64
+	// maxVoterDelay is how far, beyond its round trip, a member may be behind instead. Under load, more than
+	// maxVoterLag entries are on their way to a distant node at all times.
+	maxVoterDelay = 500 * time.Millisecond
 )
 
 // wakeMembership triggers runMembership.
@@ -116,10 +119,10 @@ func findMember(servers []raft.Server, peer transport.Peer) (member *raft.Server
 	return member, old
 }
 
-// isNearlyCaughtUp reports whether a server lacks at most maxVoterLag entries.
-func (g *Group) isNearlyCaughtUp(in *raftInstance, id raft.ServerID) bool {
-	match, last := in.transport.Match(id), record.Index(in.raft.LastIndex())
-	return match > 0 && match+maxVoterLag >= last
+// isNearlyCaughtUp reports whether a node lacks at most maxVoterLag entries, or had all committed ones a moment ago.
+func (g *Group) isNearlyCaughtUp(in *raftInstance, peer transport.Peer) bool {
+	p, last := in.transport.Progress(peer.ServerID()), record.Index(in.raft.LastIndex())
+	return p.Match > 0 && (p.Match+maxVoterLag >= last || time.Since(p.LastCaughtUp) < maxVoterDelay+g.node.endpoint.RoundTrip(peer.Node))
 }
 
 func (g *Group) changeMembership(in *raftInstance, what string, peer transport.Peer, start func() raft.IndexFuture) {

@@ -124,6 +124,7 @@ type Node struct {
 	rivalWatch       *rivalWatch
 	fence            *fence
 	balancer         *balancer
+	preference       *leaderPreference
 	pauses           *cutPauses
 	running          sync.WaitGroup          // goroutines started by spawn
 	nodeSet          atomic.Pointer[nodeSet] // replaced by runMembership
@@ -169,6 +170,7 @@ func New(config Config) (*Node, error) {
 	}
 	n.rivalWatch, n.balancer, n.pauses = newRivalWatch(n), &balancer{node: n}, newCutPauses(n)
 	n.fence = &fence{node: n}
+	n.preference = &leaderPreference{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.nodeSet.Store(newNodeSet(known, config.Node, config.Peers))
 	n.endpoint = transport.New(transport.Config{
@@ -404,8 +406,9 @@ type PeerStatus struct {
 	Address     string
 	Incarnation [16]byte // zero if it has never answered
 	Connected   bool
-	Err         string    // why the node is not connected, if known
-	Returned    time.Time // when it was last connected again after an absence; zero if it had none
+	Err         string        // why the node is not connected, if known
+	Returned    time.Time     // when it was last connected again after an absence; zero if it had none
+	RoundTrip   time.Duration // of the network; 0 if it was never measured
 }
 
 // Peers returns the other nodes in ascending order.
@@ -413,6 +416,7 @@ func (n *Node) Peers() []PeerStatus {
 	var peers []PeerStatus
 	for _, p := range n.endpoint.Peers() {
 		status := PeerStatus{Node: p.Node, Address: p.Address, Incarnation: p.Incarnation, Connected: p.Connected, Returned: p.Returned}
+		status.RoundTrip = n.endpoint.RoundTrip(p.Node)
 		if p.Err != nil {
 			status.Err = p.Err.Error()
 		}
@@ -422,11 +426,13 @@ func (n *Node) Peers() []PeerStatus {
 }
 
 // candidacyOrder returns this node's position among the candidates that take turns after a node has failed. 0
-// is first.
+// is first. The preferred leaders precede the others.
 func (n *Node) candidacyOrder(failed int32) int {
 	nodes := n.Nodes()
-	selfIndex, failedIndex := slices.Index(nodes, n.config.Node), slices.Index(nodes, failed)
-	return (selfIndex - failedIndex - 1 + len(nodes)) % len(nodes)
+	at := slices.Index(nodes, failed)
+	turns := slices.Concat(nodes[at+1:], nodes[:max(0, at)])
+	slices.SortStableFunc(turns, func(a, b int32) int { return n.preference.reluctance(a) - n.preference.reluctance(b) })
+	return max(0, slices.Index(turns, n.config.Node))
 }
 
 // onPeerGone is called by the transport when a node's address refuses connections.

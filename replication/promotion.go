@@ -30,7 +30,7 @@ func (n *Node) isPromotable(peer transport.Peer) bool {
 	lacksVote := false
 	for _, g := range n.allGroups() {
 		if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 && !slices.Contains(in.voters(), peer) {
-			if !g.isNearlyCaughtUp(in, peer.ServerID()) {
+			if !g.isNearlyCaughtUp(in, peer) {
 				return false
 			}
 			lacksVote = true

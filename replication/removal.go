@@ -26,16 +26,23 @@ func (n *Node) Handicap(node int32) Handicap {
 	return h
 }
 
-// reluctance is 0 for a node that may lead. It is higher with a handicap, still higher if the node is
-// draining, and highest if it is leaving.
+// These reluctances exceed every handicap. A node that is not a preferred leader adds its handicap to the first.
+const (
+	reluctanceUnpreferred = (iota + 1) * (math.MaxUint8 + 1)
+	reluctanceDraining
+	reluctanceLeaving
+)
+
+// reluctance is 0 for a node that may lead. It is higher with a handicap, then for a node that is not a
+// preferred leader, then for one that is draining, and highest for one that is leaving.
 func (n *Node) reluctance(node int32) int {
 	switch state := n.Registry().State(node); {
 	case state.IsGoing():
-		return math.MaxUint8 + 2
+		return reluctanceLeaving
 	case state == members.Draining:
-		return math.MaxUint8 + 1
+		return reluctanceDraining
 	}
-	return int(n.Handicap(node))
+	return n.preference.reluctance(node) + int(n.Handicap(node))
 }
 
 // handOver transfers leadership if this node is reluctant and a better leader is available.
@@ -46,16 +53,17 @@ func (g *Group) handOver(in *raftInstance) bool {
 	if own == 0 {
 		return false
 	}
-	id := in.mostCaughtUpVoter()
-	successor, err := transport.ParseServerID(id)
-	if err != nil || n.reluctance(successor.Node) >= own || !g.isNearlyCaughtUp(in, id) {
-		return false
+	for _, s := range in.successors() {
+		if !s.isCaughtUp || s.reluctance >= own || !n.preference.allowsTransfer(s.Peer) {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(n.ctx, transferTimeout)
+		err := g.TransferLeadershipTo(ctx, s.Node)
+		cancel()
+		g.logger.Info("transfer leadership away from this node", "node", s.Node, "error", err)
+		return err == nil
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, transferTimeout)
-	defer cancel()
-	err = g.TransferLeadershipTo(ctx, successor.Node)
-	g.logger.Info("transfer leadership away from this node", "node", successor.Node, "error", err)
-	return err == nil
+	return false
 }
 
 // removeLeaving takes the votes of the nodes that are leaving, one at a time, as long as the others

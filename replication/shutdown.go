@@ -26,6 +26,7 @@ func (n *Node) CancelRepairs() { n.repairsCanceled.Store(true) }
 // HandOverLeadership transfers leadership to other nodes if possible. It then waits until the entries in the
 // log are known to be committed and are applied, because Replay only includes applied entries. Close calls it.
 func (n *Node) HandOverLeadership() {
+	n.preference.retiring.Store(true)
 	if len(n.otherNodes()) == 0 {
 		return
 	}

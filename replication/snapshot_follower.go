@@ -63,9 +63,10 @@ type installJob struct {
 	cancel       context.CancelFunc
 	source       int32          // node that entries are fetched from: the leader, or another one if the leader cannot read an entry
 	sourcesUsed  map[int32]bool // nodes that sent entries since the last checkpoint
-	fetched      atomic.Bool    // steps 1 and 2 are complete
-	installCh    chan struct{}  // closed when the leader has confirmed the installation
-	closeInstall sync.Once      // guards the closing of installCh
+	prefetcher   prefetcher
+	fetched      atomic.Bool   // steps 1 and 2 are complete
+	installCh    chan struct{} // closed when the leader has confirmed the installation
+	closeInstall sync.Once     // guards the closing of installCh
 	done         chan struct{}
 	err          error // result; set before done is closed
 }
@@ -310,6 +311,8 @@ func (j *installJob) fetchEntries(in *raftInstance) (failed error) {
 	}
 	first := have + 1
 	stored := 0
+	j.prefetcher = prefetcher{job: j, depth: 1}
+	defer j.prefetcher.discard()
 	checkpointDone := make(chan error, 1) // result of the last checkpoint, which runs in parallel with the next transfer
 	checkpointDone <- nil
 	defer func() { failed = errors.Join(failed, <-checkpointDone) }()
@@ -322,7 +325,8 @@ func (j *installJob) fetchEntries(in *raftInstance) (failed error) {
 			break
 		}
 		have = uint64(last)
-		if stored += n; stored >= checkpointBytes {
+		// A checkpoint takes a round trip, so waiting for each one would undo the prefetching.
+		if stored += n; stored >= checkpointBytes*j.prefetcher.depth || stored >= checkpointBytes && len(checkpointDone) > 0 {
 			stored = 0
 			if err := <-checkpointDone; err != nil {
 				checkpointDone <- nil
@@ -401,6 +405,10 @@ func (j *installJob) verifySourcesComplete(sources []int32) (uint64, error) {
 // fetchFromAny fetches a batch of entries. If the leader cannot read an entry, any other node that has
 // applied the entries up to the snapshot can provide it, since all of them are committed.
 func (j *installJob) fetchFromAny(from, through record.Index) (*transport.Fetched, error) {
+	if fetched := j.prefetcher.take(from); fetched != nil {
+		j.sourcesUsed[j.leader] = true
+		return fetched, nil
+	}
 	sources := append([]int32{j.source, j.leader}, j.group.node.otherNodes()...)
 	var first error
 	for i, source := range sources {

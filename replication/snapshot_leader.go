@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,6 +25,9 @@ const (
 	snapshotChunkBytes  = 1 << 20
 	// entriesPerLookup is the number of entries that are located at once for a follower.
 	entriesPerLookup = 32 << 10
+	// awayGrace is how long a leader keeps the entries for a distant voter that is away. Long links often fail
+	// for seconds, which should not cost a snapshot and the rebuild of an index.
+	awayGrace = time.Minute
 )
 
 // installRequest is the leader's request. Encoding:
@@ -195,17 +199,24 @@ func (in *raftInstance) setInstallTarget(id raft.ServerID, index record.Index) {
 	}
 }
 
-// lowestFollowerIndex returns the first entry that a connected follower may request from this leader, or 0.
+// lowestFollowerIndex returns the first entry that a follower may request from this leader, or 0. A follower
+// that is away counts only if it is distant, and only for awayGrace.
 func (in *raftInstance) lowestFollowerIndex() record.Index {
 	if leading, _ := in.isLeading(); !leading {
 		return 0
 	}
 	lowest := record.Index(0)
 	for _, p := range in.group.node.endpoint.Peers() {
+		id := p.ServerID()
+		if (!p.Connected || in.transport.Match(id) == 0) && in.mayReturnSoon(p.Peer) { // A new leader does not know which entries it has.
+			if match := max(1, in.transport.Match(id)); lowest == 0 || match < lowest {
+				lowest = match
+			}
+			continue
+		}
 		if !p.Connected {
 			continue
 		}
-		id := p.ServerID()
 		in.mu.Lock()
 		match := in.installTargets[id]
 		in.mu.Unlock()
@@ -217,6 +228,15 @@ func (in *raftInstance) lowestFollowerIndex() record.Index {
 		}
 	}
 	return lowest
+}
+
+// mayReturnSoon reports whether a distant voter has responded within awayGrace, or this leadership is younger.
+func (in *raftInstance) mayReturnSoon(peer transport.Peer) bool {
+	in.mu.Lock()
+	since := in.leadingSince
+	in.mu.Unlock()
+	heard := cmp.Or(in.transport.Progress(peer.ServerID()).LastAppend, since)
+	return in.group.node.endpoint.IsDistant(peer.Node) && time.Since(heard) < awayGrace && slices.Contains(in.voters(), peer)
 }
 
 func (g *Group) callInstallSnapshot(node int32, request *installRequest) (installState, uint64, error) {
@@ -314,10 +334,8 @@ func (g *Group) nextEntries(node int32, from, through record.Index, bytes int) (
 // first, the error is log.ErrNotFound.
 func (g *Group) pinEntries(infos []log.EntryInfo, through record.Index, bytes int) ([]transport.Entry, error) {
 	var entries []transport.Entry
-	size := 0
-	for _, info := range infos {
-		size += transport.EntryHeaderBytes + int(info.Bytes)
-		if len(entries) > 0 && size > bytes || info.Index > through {
+	for _, info := range firstBatch(infos, bytes) {
+		if info.Index > through {
 			break
 		}
 		e := transport.Entry{Index: uint64(info.Index), Term: uint64(info.Term), Kind: raft.LogType(info.Kind)}
@@ -337,13 +355,22 @@ func (g *Group) pinEntries(infos []log.EntryInfo, through record.Index, bytes in
 	return entries, nil
 }
 
+// firstBatch returns the entries that fit into the given size, but at least one if there are any.
+func firstBatch(infos []log.EntryInfo, bytes int) []log.EntryInfo {
+	for i, info := range infos {
+		if bytes -= transport.EntryHeaderBytes + int(info.Bytes); bytes < 0 && i > 0 {
+			return infos[:i]
+		}
+	}
+	return infos
+}
+
 // locateEntries returns the positions of the entries from an index on. The caller holds fetchLock.
 func (g *Group) locateEntries(node int32, from, through record.Index) ([]log.EntryInfo, error) {
 	if cursor := g.fetchCursors[node]; cursor != nil && cursor.through == through && cursor.infos[0].Index <= from && cursor.infos[len(cursor.infos)-1].Index >= from {
-		for cursor.infos[0].Index < from {
-			cursor.infos = cursor.infos[1:]
-		}
-		return cursor.infos, nil
+		// The earlier positions stay, because the concurrent fetches of a prefetcher are served in any order.
+		at, _ := slices.BinarySearchFunc(cursor.infos, from, func(info log.EntryInfo, i record.Index) int { return cmp.Compare(info.Index, i) })
+		return cursor.infos[at:], nil
 	}
 	cursor := &fetchCursor{through: through}
 	err := g.log.Scan(from, through, func(info log.EntryInfo, _ []byte) error {

@@ -18,3 +18,6 @@ func stretch(wait, heartbeat time.Duration) time.Duration {
 	heartbeats := min(float64(wait)/float64(defaultHeartbeat), electionHeartbeats)
 	return max(wait, fraction(heartbeat, heartbeats))
 }
+
+// HeartbeatTimeout returns the timeout that this node runs with.
+func (n *Node) HeartbeatTimeout() time.Duration { return n.config.HeartbeatTimeout }

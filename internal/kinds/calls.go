@@ -148,4 +148,8 @@ const (
 	CallStopping uint8 = 214
 	// CallCalm asks whether a node has had so little load that the leaders may gather on one node.
 	CallCalm uint8 = 215
+	// CallPlanFetches asks a leader where the batches of retained entries begin, so that several can be fetched at once.
+	CallPlanFetches uint8 = 216
+	// CallFitToLead asks a preferred leader whether it can take over a shard.
+	CallFitToLead uint8 = 217
 )

@@ -81,6 +81,8 @@ var released = map[string]int64{
 	"CallProcess":            213,
 	"CallStopping":           214,
 	"CallCalm":               215,
+	"CallPlanFetches":        216,
+	"CallFitToLead":          217,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

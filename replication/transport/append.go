@@ -19,6 +19,9 @@ func (s *Shard) AppendEntries(id raft.ServerID, _ raft.ServerAddress, request *r
 	err := s.appendAndWait(id, request, response)
 	if err == nil && response.Success {
 		s.setMatch(id, request, sent)
+		if len(request.Entries) == MaxAppendEntries {
+			request.Entries = s.appendBacklog(id, request).Entries // Raft continues after the entries that its request has on return.
+		}
 	}
 	return err
 }

@@ -73,8 +73,11 @@ func (e *Endpoint) callSelf(ctx context.Context, kind uint8, request []byte) ([]
 	return response, nil
 }
 
+// FetchBytes is the size of the entries for which Fetch asks.
+const FetchBytes = maxAppendBytes
+
 // Fetch fetches retained entries of a shard from another node, in the range from..through and up to about
-// maxAppendBytes. The entries share one frame, which the caller must release with Fetched.Release.
+// FetchBytes. The entries share one frame, which the caller must release with Fetched.Release.
 func (e *Endpoint) Fetch(ctx context.Context, node int32, shard record.Shard, from, through record.Index) (*Fetched, error) {
 	c, err := e.awaitConn(node, classBulk, callConnectTimeout, false, ctx.Done())
 	if err != nil {
@@ -100,7 +103,7 @@ func (e *Endpoint) Fetch(ctx context.Context, node int32, shard record.Shard, fr
 	if err != nil {
 		return nil, err
 	}
-	b := appendFetch(make([]byte, headerBytes), fetchRange{uint64(from), uint64(through), maxAppendBytes})
+	b := appendFetch(make([]byte, headerBytes), fetchRange{uint64(from), uint64(through), FetchBytes})
 	putHeader(b, header{kind: kindFetch, shard: shard, length: uint32(len(b)), id: id})
 	if err := c.write([][]byte{b}); err != nil {
 		return nil, err

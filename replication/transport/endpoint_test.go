@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"net"
 	"strings"
@@ -88,8 +89,9 @@ func (e *testEndpoint) testShard(payload func(record.Index) []byte) *Shard {
 		Pin: func(i record.Index, term record.Term, kind raft.LogType) (Entry, error) {
 			return Entry{Index: uint64(i), Term: uint64(term), Kind: kind, Payload: payload(i)}, nil
 		},
-		Commit:      func(i record.Index) record.Index { return i },
-		DiskStalled: func() bool { return false },
+		EntriesAfter: func(record.Index, record.Term) iter.Seq[[]*raft.Log] { return func(func([]*raft.Log) bool) {} },
+		Commit:       func(i record.Index) record.Index { return i },
+		DiskStalled:  func() bool { return false },
 	})
 	return s
 }

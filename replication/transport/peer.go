@@ -147,6 +147,9 @@ func (p *peerConn) run() {
 			if p.class == classControl && p.endpoint.config.OnPeerConnected != nil {
 				p.endpoint.config.OnPeerConnected(c.peer)
 			}
+			if p.class == classControl && !c.unjoined {
+				p.endpoint.run(func() { p.remote.roundTrip.run(c) })
+			}
 			err = c.readLoop()
 			p.setConn(nil, err)
 			pause, wasUp = minRedialBackoff, !c.unjoined

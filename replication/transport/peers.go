@@ -12,6 +12,7 @@ type peer struct {
 	node        int32
 	address     string
 	connections [classes]*peerConn
+	roundTrip   roundTripMeter
 	ctx         context.Context // ends when the node is no longer a peer at this address
 	cancel      context.CancelFunc
 }

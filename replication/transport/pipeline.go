@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/stela-db/stela/log/record"
 )
 
 // MaxAppendEntries must be Raft's limit for the entries of a request.
@@ -18,6 +16,9 @@ const MaxAppendEntries = 128
 // maxAppendBytes. It limits memory on both nodes, while one sync of the follower can still cover several
 // messages. It must be less than rpcQueueLength, so that a follower's queue never overflows.
 const maxInFlightMessages = 16
+
+// freeMessages is how many messages may be unanswered before a pipeline to a distant node spaces its requests.
+const freeMessages = 4
 
 var errPipelineBroken = errors.New("an earlier append was rejected")
 
@@ -126,6 +127,7 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *r
 		return nil, errPipelineBroken
 	default:
 	}
+	defer p.spaceRequests()
 	if len(request.Entries) < MaxAppendEntries {
 		return p.send(request, response), nil
 	}
@@ -134,6 +136,20 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *r
 	f := p.send(&first, response)
 	request.Entries = p.sendBacklog(&first).Entries
 	return f, nil
+}
+
+// spaceRequests spreads the window over a long round trip, while Raft collects the entries for its next
+// request. A window that was filled at once would make those entries wait for most of a round trip.
+func (p *pipeline) spaceRequests() {
+	roundTrip := p.conn.owner.remote.roundTrip.load()
+	if roundTrip < LongRoundTrip || len(p.window.slots) < freeMessages {
+		return
+	}
+	select {
+	case <-time.After(roundTrip / (maxInFlightMessages - freeMessages)):
+	case <-p.broken:
+	case <-p.shard.stopped:
+	}
 }
 
 func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) *appendFuture {
@@ -145,21 +161,14 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.Appen
 // sendBacklog sends the entries that did not fit into a request, and returns the last request. Raft would send
 // only one more request for each new entry or CommitTimeout, however far behind the follower is.
 func (p *pipeline) sendBacklog(sent *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
-	last := sent.Entries[len(sent.Entries)-1]
-	for entries := range p.shard.config.EntriesAfter(record.Index(last.Index), record.Term(sent.Term)) {
+	for next := range p.shard.backlog(sent) {
 		select {
 		case <-p.broken:
 			return sent
-		case <-p.shard.stopped:
-			return sent
 		default:
 		}
-		sent = &raft.AppendEntriesRequest{
-			RPCHeader: sent.RPCHeader, Term: sent.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: entries,
-			LeaderCommitIndex: max(sent.LeaderCommitIndex, p.shard.committedIn(sent.Term)),
-		}
+		sent = next
 		p.send(sent, new(raft.AppendEntriesResponse))
-		last = entries[len(entries)-1]
 	}
 	return sent
 }

@@ -44,8 +44,8 @@ type ShardConfig struct {
 	// Pin returns an entry with its payload. The caller releases the frame, which is nil if the payload is a
 	// copy.
 	Pin func(index record.Index, term record.Term, kind raft.LogType) (Entry, error)
-	// EntriesAfter yields the entries of a term that directly follow an index, without payloads and at most
-	// MaxAppendEntries at a time.
+	// EntriesAfter yields the entries that directly follow an index in the log of a term's leader, without
+	// payloads and at most MaxAppendEntries at a time.
 	EntriesAfter func(index record.Index, term record.Term) iter.Seq[[]*raft.Log]
 	// Commit limits the commit index that is sent to followers to what is durable on this node.
 	Commit func(record.Index) record.Index
