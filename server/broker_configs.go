@@ -96,6 +96,9 @@ func (c Config) checkConflictingSettings() error {
 			return fmt.Errorf("broker config %s: use the flag %s instead", name, flag)
 		}
 	}
+	if value, ok := c.BrokerConfigs[meta.KeyLeaderRacks]; ok {
+		return fmt.Errorf("broker config %s must be the same on all nodes: run 'stela cluster config set %[1]s=%s' instead", meta.KeyLeaderRacks, value)
+	}
 	for name, real := range map[string]int{
 		meta.KeyNodeID: int(c.Node), meta.KeyBrokerID: int(c.Node), meta.KeyDataShards: c.DataShards,
 	} {

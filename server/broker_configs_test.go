@@ -47,6 +47,14 @@ func TestBrokerConfigsTakeEffect(t *testing.T) {
 	})
 }
 
+// Nodes with different values would hand the shards back and forth.
+func TestLeaderRacksAreNoFlag(t *testing.T) {
+	err := Config{BrokerConfigs: map[string]string{meta.KeyLeaderRacks: "east"}}.validateBrokerConfigs()
+	if err == nil || !strings.Contains(err.Error(), "'stela cluster config set leader.racks=east'") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // TestNoAutoCreateIsReported: clients see the config that follows from Config.NoAutoCreate.
 func TestNoAutoCreateIsReported(t *testing.T) {
 	if !(Config{}).autoCreateTopics() || (Config{NoAutoCreate: true}).autoCreateTopics() {

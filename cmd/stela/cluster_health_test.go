@@ -37,7 +37,8 @@ func TestHealthVerdict(t *testing.T) {
 		{healthDocument("ready", -1, "1,2"), "shard 0 has no leader", 1},
 		{healthDocument("not-ready", 1, "1,2"), "node 2 is not-ready", 1},
 		{healthDocument("unheard-of", 1, "1,2"), "do not stop another node", 1},
-		{strings.Replace(healthDocument("ready", 1, "1,2"), `"role": "draining"`, `"warnings": ["has no tier", "has no time"]`, 1), "1/1 has no tier; has no time", 0},
+		{strings.Replace(healthDocument("ready", 1, "1,2"), `"role": "draining"`, `"warnings": ["has no tier", "has no time"]`, 1), "1/1 - - has no tier; has no time", 0},
+		{strings.Replace(healthDocument("ready", 1, "1,2"), `"role": "draining"`, `"roundTripSeconds": 0.0604, "lagSeconds": 45.04`, 1), "1/1 60ms 45s -", 0},
 		{"{}", "not formed", 1},
 		{"<html>", "HTTP address of a node", 1},
 	} {

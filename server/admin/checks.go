@@ -13,7 +13,8 @@ import (
 type observations struct {
 	nodes           []Report
 	shards          []ShardHealth
-	racks           []string  // of each node
+	racks           []string // of each node
+	leaderRacks     []string
 	advice          Diagnosis // from Setup.Advice, without a status
 	retentionPaused bool
 }
@@ -42,6 +43,8 @@ func (o *observations) checks() []check {
 	}
 	return append(all,
 		check{"retention-paused", Degraded, o.findPausedRetention},
+		// The cluster works as well as before, and the leaders return by themselves.
+		check{"leaders-away", Healthy, o.findLeaderOutsideRacks},
 		// The status stays, because scripts wait for it between restarts, and some sites have only two racks.
 		check{"crowded-rack", Healthy, o.findCrowdedRack},
 		// The setting may well be harmless, and an operator who has checked it could not end the warning.

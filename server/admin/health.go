@@ -25,6 +25,7 @@ const (
 	maxClockSkew = 5 * time.Second
 	maxBackupAge = time.Minute
 	maxTierDelay = time.Minute
+	maxLag       = 30 * time.Second
 )
 
 // Health is the state of the cluster, as one node sees it.
@@ -65,6 +66,8 @@ func (a *Admin) Health(ctx context.Context) Health {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
 	seen := observations{nodes: h.Nodes, shards: h.Shards, racks: a.racks(h.Nodes), retentionPaused: a.broker.View().IsRetentionPaused()}
+	seen.leaderRacks = a.broker.View().LeaderRacks()
+	seen.addDistances()
 	seen.advice.Summary, seen.advice.NextStep = a.config.Setup.Advice()
 	h.Diagnosis, h.Problems = seen.diagnose()
 	for i := range h.Nodes {
@@ -108,10 +111,7 @@ var nodeChecks = []struct {
 	{"not-ready", func(n *Report, _ *observations) string {
 		return when(n.State == NodeNotReady, "is not ready: "+n.Problem)
 	}, "A node that has just started catches up by itself. If this lasts, read its log."},
-	{"far-behind", func(n *Report, o *observations) string {
-		behind := slices.ContainsFunc(o.shards, func(s ShardHealth) bool { return !slices.Contains(s.InSync, n.Node) })
-		return when(behind && n.State != NodeUnreachable, "is far behind its leaders")
-	}, "Check its disk and its network if it does not catch up."},
+	{"far-behind", describeLag, "Check its disk and its network if it does not catch up."},
 	{"tier-problem", func(n *Report, _ *observations) string {
 		return when(n.TierProblem != "", "has a problem with the tier: "+strings.TrimSuffix(n.TierProblem, "."))
 	}, "Remove that cause before the disks or the tier fill up. The nodes then go on by themselves."},
@@ -125,6 +125,7 @@ var nodeChecks = []struct {
 	{"clock-wrong", func(n *Report, _ *observations) string {
 		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
 	}, "Check its time synchronization."},
+	{"heartbeat-too-short", describeShortHeartbeat, "Restart the nodes one at a time, all with the longest --heartbeat that is named here."},
 	{"backup-flags-differ", func(n *Report, o *observations) string {
 		return cmp.Or(o.describeOddFlag(n, "--backup", func(r *Report) string { return r.backupLocation }),
 			o.describeOddFlag(n, "--backup-retention", func(r *Report) string { return r.backupRetention }))

@@ -1,9 +1,13 @@
 package admin
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
 
 // findCrowdedRack looks for a rack whose loss the cluster would not survive. It is the last check, so
-// its summary is shown only if all else is well.
+// its summary is shown only if all else is well. A rack that leader.racks names has its majority on purpose.
 func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	if len(o.racks) < 3 { // Fewer nodes survive no loss, wherever they are.
 		return "", ""
@@ -13,9 +17,23 @@ func (o *observations) findCrowdedRack() (summary, nextStep string) {
 		nodes[rack]++
 	}
 	for _, rack := range o.racks {
-		if rack != "" && 2*nodes[rack] >= len(o.racks) {
+		if rack != "" && !slices.Contains(o.leaderRacks, rack) && 2*nodes[rack] >= len(o.racks) {
 			return fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: spread them over three racks.",
 				o.describeReadiness(), rack, nodes[rack]), ""
+		}
+	}
+	return "", ""
+}
+
+// findLeaderOutsideRacks looks for a shard whose leader is not where leader.racks wants it.
+func (o *observations) findLeaderOutsideRacks() (summary, nextStep string) {
+	if len(o.leaderRacks) == 0 {
+		return "", ""
+	}
+	for _, s := range o.shards {
+		if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.Node == s.Leader }); i >= 0 && !slices.Contains(o.leaderRacks, o.racks[i]) {
+			return fmt.Sprintf("%s, but node %d leads shard %d outside leader.racks=%s.", o.describeReadiness(), s.Leader, s.Shard, strings.Join(o.leaderRacks, ",")),
+				"The leaders move within seconds once a node in those racks is fit. If there is no such node, change leader.racks."
 		}
 	}
 	return "", ""

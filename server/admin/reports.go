@@ -26,7 +26,7 @@ const (
 	NodeOlder       = "older-release" // It responds, but knows no reports.
 )
 
-// A Report is what a node says about itself. The fields after Warnings are set only if it is ready or
+// A Report is what a node says about itself. The fields after Lag are set only if it is ready or
 // not ready.
 type Report struct {
 	Node    int32
@@ -35,6 +35,9 @@ type Report struct {
 	Change  membership.NodeStatus // as the asking node sees it
 	// Warnings are the node's other problems, which do not hold up a rolling restart. Each continues "Node 1".
 	Warnings []string
+	// RoundTrip is that to the most distant leader. Lag is 0 if the node has all committed entries, and otherwise the
+	// time since it had. The leaders tell both; each is nil if one of them does not know it.
+	RoundTrip, Lag *time.Duration
 
 	Version              string
 	HeldLevel            uint32 // from --hold-feature-level; 0 for none
@@ -48,6 +51,8 @@ type Report struct {
 	TierHazard           string
 	TierUnchecked        string
 	metrics.Traffic
+
+	distances distances
 
 	safeguards      []string // the settings with which it keeps clients out
 	knowsSafeguards bool     // An older release does not tell them.
@@ -64,7 +69,7 @@ type Report struct {
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
 //	          tier's upload delay (ms), its problem, its hazard, its or the backup's doubt; an older release omits these four
 //	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
-//	          the tier's location unless the cluster has claimed one; releases before 0.6 omit it
+//	          the tier's location unless the cluster has claimed one, the distances; releases before 0.6 omit these
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -108,7 +113,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	report.TierDelay, report.TierProblem, report.TierHazard = time.Duration(r.Int())*time.Millisecond, readText(r), readText(r)
 	doubt := readText(r)
 	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
-	report.unclaimedTier = readText(r)
+	report.unclaimedTier, report.distances = readText(r), readDistances(r)
 	if report.BackupAge > 0 {
 		location, retention := a.config.BackupSettings(ctx, a.config.Transport, node)
 		report.backupLocation, report.backupRetention = location, when(retention > 0, retention.String())
@@ -145,5 +150,6 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	writeTexts(w, tier.Problem, tier.Hazard, cmp.Or(a.broker.Tier().Doubt(), doubt))
 	w.Int(int64(a.broker.Settings().HeldLevel))
 	writeTexts(w, tier.Unchecked, when(a.broker.View().TierID() == "", a.config.TierLocation))
+	a.ownDistances().write(w)
 	return nil
 }

@@ -83,9 +83,13 @@ func (a *Archiver) isAble() bool {
 func (s *status) isGivingWay() bool { return time.Since(s.gaveWay) < 2*pollInterval }
 
 // giveWayIfSlow lets another node upload if this one's link has become slow, because each cut pauses all
-// writes for a round trip of the node that takes it.
+// writes for a round trip of the node that takes it. For the same reason, the turn belongs beside the leaders if
+// leader.racks says where those are.
 func (a *Archiver) giveWayIfSlow(ctx context.Context, peers []peerStatus) {
 	isSlow := func(peers []peerStatus) bool {
+		if node := a.config.Source.Replication; len(node.PreferredLeaders()) < len(node.Nodes()) {
+			return node.IsUnpreferred(a.config.Node) && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able && !node.IsUnpreferred(p.node) })
+		}
 		return len(peers) > 1 && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able }) &&
 			!slices.ContainsFunc(peers, func(p peerStatus) bool { return p.roundTrip < slowRoundTrip })
 	}

@@ -268,6 +268,9 @@ func (b *Broker) Status() replicas.Status { return replicas.ReadStatus(b.Node(),
 // Replicas says which replicas follow their leaders and which cannot be reached.
 type Replicas = replicas.State
 
+// UnknownDelay is the delay of a follower that has not caught up with its present leader.
+const UnknownDelay = replication.UnknownDelay
+
 // A Follower says how far another node's replica is behind.
 type Follower = replicas.FollowerStatus
 

@@ -17,7 +17,7 @@ const transferPollInterval = 5 * time.Millisecond
 
 // Assignment returns the nodes that keep a replica of a data shard, the preferred leader first.
 func (b *Broker) Assignment(id record.Shard) []int32 {
-	return replicas.Assignment(b.config.Replication.Nodes(), id)
+	return replicas.Assignment(b.config.Replication, id)
 }
 
 // PreferredLeader returns the node that should lead a data shard when all nodes are well.

@@ -114,17 +114,25 @@ func (s *shard) renewLease(ctx context.Context, node int32, term record.Term, le
 }
 
 // recallConsumers raises the leader epoch by handing the shard to another node. franz-go retries a dead
-// follower for half an hour unless the epoch changes.
+// follower for half an hour unless the epoch changes. A shard that would have to leave leader.racks is reelected instead.
 func (s *shard) recallConsumers(ctx context.Context, lost int32) {
 	s.broker.logger.Info("a follower with consumers is unreachable: changing the leader so that they return", "shard", s.id, "follower", lost)
 	ctx, cancel := context.WithTimeout(ctx, recallAfter)
 	defer cancel()
 	followers := s.group.Status().Followers
 	slices.SortFunc(followers, func(a, b replication.Follower) int { return b.LastAppend.Compare(a.LastAppend) })
+	node, stays := s.broker.config.Replication, false
 	for _, f := range followers {
-		if f.Node != lost && s.group.TransferLeadershipTo(ctx, f.Node) == nil {
+		switch {
+		case f.Node == lost:
+		case node.IsUnpreferred(f.Node) && !node.IsUnpreferred(s.broker.Node()):
+			stays = true
+		case s.group.TransferLeadershipTo(ctx, f.Node) == nil:
 			return
 		}
+	}
+	if stays {
+		s.group.Reelect(ctx)
 	}
 }
 

@@ -113,6 +113,7 @@ func (c *Controller) publish() {
 	c.notifyWatchers()
 	c.mu.Unlock()
 	c.config.Replication.OfferRegistry(c.View().Registry())
+	c.config.Replication.PreferLeaders(c.View().NodesInLeaderRacks())
 }
 
 // notifyWatchers wakes all who watch. The caller holds mu.

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"time"
+
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/metrics"
@@ -25,6 +27,8 @@ type (
 		Warnings      []string `json:"warnings,omitempty"`
 		Role          string   `json:"role,omitempty"` // unless it is active
 		Votes         int      `json:"votes"`
+		RoundTrip     *float64 `json:"roundTripSeconds,omitempty"`
+		Lag           *float64 `json:"lagSeconds,omitempty"`
 		HTTP          string   `json:"http,omitempty"`
 		Version       string   `json:"version,omitempty"`
 		HeldLevel     uint32   `json:"heldLevel,omitempty"`
@@ -60,6 +64,7 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 		node := nodeHealthBody{
 			Node: n.Node, State: n.State, Problem: n.Problem, Version: n.Version, DiskBytes: max(0, n.DiskBytes), FreeBytes: max(0, n.FreeBytes),
 			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes, HeldLevel: n.HeldLevel, Warnings: n.Warnings,
+			RoundTrip: optionalSeconds(n.RoundTrip), Lag: optionalSeconds(n.Lag),
 		}
 		if node.Votes = n.Change.Votes; n.Change.State != members.Active {
 			node.Role = string(n.Change.State)
@@ -73,4 +78,11 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 		body.Shards = append(body.Shards, shardHealthBody{int(shard.Shard), shard.Leader, uint64(shard.Term), append([]int32{}, shard.InSync...), shard.Partitions})
 	}
 	return respondValue(r, body)
+}
+
+func optionalSeconds(d *time.Duration) *float64 {
+	if d == nil {
+		return nil
+	}
+	return new(d.Round(time.Microsecond).Seconds())
 }

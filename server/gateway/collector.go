@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"math"
 	"net"
 	"runtime"
 	"slices"
@@ -54,6 +55,17 @@ func (c *collector) node(emit metrics.Emit) {
 	status := c.broker.Status()
 	for _, peer := range status.Peers {
 		emit(c.desc.peerConnected, boolean(peer.Connected), number(peer.Node))
+		if peer.Connected {
+			emit(c.desc.peerRoundTrip, peer.RoundTrip.Seconds(), number(peer.Node))
+		}
+	}
+	delays, _ := status.Delays()
+	for node, delay := range delays {
+		seconds := delay.Seconds()
+		if delay == broker.UnknownDelay {
+			seconds = math.Inf(1)
+		}
+		emit(c.desc.raftDelay, seconds, number(node))
 	}
 	for i := range status.Shards {
 		shard := &status.Shards[i]

@@ -10,6 +10,7 @@ type metricDescs struct {
 
 	peerConnected                                                       *metrics.Desc
 	raftLeader, raftTerm, raftChanges, raftCommit, raftApplied, raftLag *metrics.Desc
+	raftDelay, peerRoundTrip                                            *metrics.Desc
 
 	maxOffset, underReplicated *metrics.Desc
 
@@ -44,6 +45,8 @@ func newMetricDescs() metricDescs {
 		raftChanges:   counter("stela_raft_leadership_changes_total", "Times this node gained or lost leadership of the shard.", "shard"),
 		raftCommit:    gauge("stela_raft_commit_index", "The last entry that is known to be committed.", "shard"),
 		raftApplied:   gauge("stela_raft_applied_index", "The last entry applied on this node.", "shard"),
+		raftDelay:     gauge("stela_raft_follower_lag_seconds", "The time since a follower had all committed entries of the shards that this node leads: 0 if it has them, +Inf if that was before the last election.", "node"),
+		peerRoundTrip: gauge("stela_raft_peer_round_trip_seconds", "The network's round trip to a connected node.", "node"),
 		raftLag:       gauge("stela_raft_follower_lag_entries", "How many entries a follower is behind, as seen by this leader.", "shard", "node"),
 
 		maxOffset:       gauge("stela_kafka_max_offset", "The offset after the last committed record.", "topic", "partition"),

@@ -227,6 +227,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		if err := m.view.checkInheritedLimits(t.node, configs); err != nil {
 			return nil, err
 		}
+		if err := m.view.checkLeaderRacks(t, configs); err != nil {
+			return nil, err
+		}
 	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
 	marks := m.view.marksOf(configs, t.marks, setsMinInsync)
@@ -262,6 +265,8 @@ func RequiredFeature(name string, value *string) Feature {
 		return QueueOutcomes
 	case KeyCopySource, KeyCopyOrigin, keyCopyChecked:
 		return PlacedBatches
+	case KeyLeaderRacks:
+		return LeaderRacks
 	case KeyCopyErasable:
 		return SelectiveCopies
 	case KeyRemoteStorage:

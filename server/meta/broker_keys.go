@@ -27,6 +27,7 @@ const (
 	KeyGroupMaxSessionMs       = "group.max.session.timeout.ms"
 	KeyGroupMaxSize            = "group.max.size"
 	KeyGroupMinSessionMs       = "group.min.session.timeout.ms"
+	KeyLeaderRacks             = "leader.racks"
 	KeyListeners               = "listeners"
 	KeyMaxConnections          = "max.connections"
 	KeyMaxConnectionsPerIP     = "max.connections.per.ip"
@@ -131,6 +132,10 @@ func brokerKeys() []ConfigKey {
 		{Name: KeyGroupMaxSessionMs, Type: TypeInt, Default: "1800000", Documentation: "The maximum session timeout of a member."},
 		{Name: KeyGroupMaxSize, Type: TypeInt, Default: "10000", Documentation: "The maximum number of members in a classic group."},
 		{Name: KeyGroupMinSessionMs, Type: TypeInt, Default: "6000", Documentation: "The minimum session timeout of a member."},
+		{
+			Name: KeyLeaderRacks, Type: TypeList, Default: "", Dynamic: true,
+			Documentation: "The racks whose nodes lead all shards while one of those nodes is fit. If the list is empty, any node leads. It can only be set at run time, for the whole cluster.",
+		},
 		{Name: KeyListeners, Type: TypeList, Null: true, Documentation: "The addresses that this node listens on, by listener."},
 		{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000", Dynamic: true, check: atLeast(0), Documentation: "The default for the topic config delete.retention.ms."},
 		{

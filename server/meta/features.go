@@ -70,6 +70,8 @@ const (
 	PlacedBatches Feature = 7
 	// TopicCreators allows the record of a closed topic to name the user who created it.
 	TopicCreators Feature = 8
+	// LeaderRacks allows the config that keeps the leaders in some racks. Earlier releases would move them out again.
+	LeaderRacks Feature = 8
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -1,18 +1,30 @@
 package replicas
 
-import "github.com/stela-db/stela/log/record"
+import (
+	"slices"
 
-// Assignment returns the nodes that keep a replica of a data shard, the preferred leader first. The nodes take turns, so that
-// each is the preferred leader of about as many shards. In a new cluster the preferred leaders lead.
-func Assignment(nodes []int32, id record.Shard) []int32 {
-	first := (max(int(id), 1) - 1) % len(nodes)
-	return append(append(make([]int32, 0, len(nodes)), nodes[first:]...), nodes[:first]...)
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+)
+
+// Assignment returns the nodes that keep a replica of a data shard, the preferred leader first. The nodes that should lead take
+// turns, so that each is the preferred leader of about as many shards. The other nodes follow them.
+func Assignment(node *replication.Node, id record.Shard) []int32 {
+	leaders := node.PreferredLeaders()
+	first := (max(int(id), 1) - 1) % len(leaders)
+	assigned := slices.Concat(leaders[first:], leaders[:first])
+	for _, other := range node.Nodes() {
+		if !slices.Contains(leaders, other) {
+			assigned = append(assigned, other)
+		}
+	}
+	return assigned
 }
 
 // Assignment returns the nodes that keep a replica of a data shard, the preferred leader first.
 func (s *State) Assignment(id record.Shard) []int32 {
 	if int(id) >= len(s.assigned) {
-		return Assignment(s.nodes, id)
+		return Assignment(s.tracker.config.Replication, id)
 	}
 	return s.assigned[id]
 }

@@ -24,6 +24,8 @@ const (
 	Timeout = 300 * time.Millisecond
 	// maxInSyncLag is how many entries a follower may be behind and still count as in sync.
 	maxInSyncLag = 512
+	// maxInSyncDelay is how far it may be behind instead. Under load, more entries than that are on their way to a distant node.
+	maxInSyncDelay = time.Second
 	// MaxInSyncAge is how long ago a follower may last have had all that its leader had then. This finds followers that hang.
 	MaxInSyncAge = 10 * time.Second
 )
@@ -240,7 +242,7 @@ func (t *Tracker) merge(reported [][]int32) *State {
 	led := t.inSyncOfLedShards(maxInSyncLag)
 	s := &State{tracker: t, nodes: t.config.Replication.Nodes(), assigned: make([][]int32, len(led)), inSync: make([][]int32, len(led)), offline: make([][]int32, len(led))}
 	for id := range led {
-		s.assigned[id] = Assignment(s.nodes, record.Shard(id))
+		s.assigned[id] = Assignment(t.config.Replication, record.Shard(id))
 		s.inSync[id] = led[id]
 		if s.inSync[id] == nil && id < len(reported) {
 			s.inSync[id] = reported[id]
@@ -292,7 +294,7 @@ func (t *Tracker) CountInSync(id record.Shard) (count int, leads bool) {
 }
 
 // inSyncOfLedShards returns the nodes in sync, sorted, by shard: nil for shards that other nodes lead. They lack at most maxLag
-// entries.
+// entries, or those of maxInSyncDelay.
 func (t *Tracker) inSyncOfLedShards(maxLag uint64) [][]int32 {
 	status := ReadStatus(t.config.Node, t.config.Replication)
 	connected := t.connected()
@@ -308,7 +310,7 @@ func (t *Tracker) inSyncOfLedShards(maxLag uint64) [][]int32 {
 		led[id] = []int32{status.Node}
 		for _, f := range shard.Followers {
 			caughtUp := t.isCaughtUp(shard, f, now)
-			if caughtUp && f.Voter && f.Lag <= maxLag && slices.Contains(connected, f.Node) {
+			if caughtUp && f.Voter && (f.Lag <= maxLag || f.Delay < maxInSyncDelay) && slices.Contains(connected, f.Node) {
 				led[id] = append(led[id], f.Node)
 			}
 		}

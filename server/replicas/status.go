@@ -39,8 +39,9 @@ type ShardStatus struct {
 type FollowerStatus struct {
 	Node  int32
 	Voter bool
-	Match record.Index // the last entry that is known to be there
-	Lag   uint64       // entries
+	Match record.Index  // the last entry that is known to be there
+	Lag   uint64        // entries
+	Delay time.Duration // see replication.Follower
 
 	// When it last acknowledged an append, and last had all committed entries, by this node's clock; zero if unknown.
 	LastAppend, LastCaughtUp time.Time
@@ -50,14 +51,15 @@ type FollowerStatus struct {
 type PeerStatus struct {
 	Node      int32
 	Connected bool
-	Problem   string // why not
+	Problem   string        // why not
+	RoundTrip time.Duration // 0 if it was never measured
 }
 
 // ReadStatus returns the state of replication as a node knows it now.
 func ReadStatus(node int32, replication *replication.Node) Status {
 	status := Status{Node: node}
 	for _, peer := range replication.Peers() {
-		status.Peers = append(status.Peers, PeerStatus{Node: peer.Node, Connected: peer.Connected, Problem: peer.Err})
+		status.Peers = append(status.Peers, PeerStatus{Node: peer.Node, Connected: peer.Connected, Problem: peer.Err, RoundTrip: peer.RoundTrip})
 	}
 	for id := range replication.Shards() + 1 {
 		group := replication.Group(record.Shard(id))
@@ -72,4 +74,18 @@ func ReadStatus(node int32, replication *replication.Node) Status {
 		status.Shards = append(status.Shards, shard)
 	}
 	return status
+}
+
+// Delays returns the longest delay of each other node in the shards that this node leads, and the number of those shards.
+func (s Status) Delays() (delays map[int32]time.Duration, led int) {
+	delays = map[int32]time.Duration{}
+	for _, shard := range s.Shards {
+		if shard.Role == replication.RoleLeader.String() {
+			led++
+		}
+		for _, f := range shard.Followers {
+			delays[f.Node] = max(delays[f.Node], f.Delay)
+		}
+	}
+	return delays, led
 }

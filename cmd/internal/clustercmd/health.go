@@ -39,12 +39,31 @@ type healthReport struct {
 		HeldLevel uint32   `json:"heldLevel,omitempty"`
 		Problem   string   `json:"problem,omitempty"`
 		Warnings  []string `json:"warnings,omitempty"`
+		distance
 	} `json:"nodes"`
 	Shards []struct {
 		Shard  int     `json:"shard"`
 		Leader int32   `json:"leader"`
 		InSync []int32 `json:"inSync"`
 	} `json:"shards"`
+}
+
+// A distance says how far a node is from the leaders. A field is nil if the cluster does not know it.
+type distance struct {
+	RoundTrip *float64 `json:"roundTripSeconds,omitempty"`
+	Lag       *float64 `json:"lagSeconds,omitempty"`
+}
+
+// formatSeconds returns a cell such as "60ms".
+func formatSeconds(seconds *float64) string {
+	if seconds == nil {
+		return "-"
+	}
+	d := time.Duration(*seconds * float64(time.Second))
+	if d >= time.Second {
+		return d.Round(100 * time.Millisecond).String()
+	}
+	return fmt.Sprint(d.Round(time.Millisecond).Milliseconds(), "ms")
 }
 
 type clusterHealth struct {
@@ -192,7 +211,7 @@ func (r *healthReport) tables() []*command.Table {
 		head.Add("next step", r.NextStep)
 	}
 	addLevel(head, r.FeatureLevel, r.holders())
-	rows := &command.Table{Header: []string{"NODE", "STATE", "ROLE", "VERSION", "IN-SYNC", "PROBLEM"}}
+	rows := &command.Table{Header: []string{"NODE", "STATE", "ROLE", "VERSION", "IN-SYNC", "ROUND-TRIP", "LAG", "PROBLEM"}}
 	for _, n := range r.Nodes {
 		inSync := 0
 		for _, s := range r.Shards {
@@ -201,7 +220,8 @@ func (r *healthReport) tables() []*command.Table {
 			}
 		}
 		problems := slices.DeleteFunc(append([]string{n.Problem}, n.Warnings...), func(text string) bool { return text == "" })
-		rows.Add(n.Node, n.State, cmp.Or(n.Role, "-"), cmp.Or(n.Version, "-"), fmt.Sprintf("%d/%d", inSync, len(r.Shards)), cmp.Or(strings.Join(problems, "; "), "-"))
+		rows.Add(n.Node, n.State, cmp.Or(n.Role, "-"), cmp.Or(n.Version, "-"), fmt.Sprintf("%d/%d", inSync, len(r.Shards)),
+			formatSeconds(n.RoundTrip), formatSeconds(n.Lag), cmp.Or(strings.Join(problems, "; "), "-"))
 	}
 	return []*command.Table{head, rows}
 }

@@ -43,6 +43,7 @@ type nodeStatus struct {
 	InSync    int    `json:"inSync"`
 	Version   string `json:"version,omitempty"`
 	Role      string `json:"role,omitempty"` // with its progress; only while some node is not active
+	distance
 }
 
 func newClusterStatus(g *cli.Globals) *cobra.Command {
@@ -141,7 +142,7 @@ func addRoles(ctx context.Context, g *cli.Globals, status *clusterStatus, askNod
 	}
 }
 
-// addReleases adds the versions of the nodes and the feature level, if the HTTP API can be reached.
+// addReleases adds the versions and the distances of the nodes and the feature level, if the HTTP API can be reached.
 func addReleases(ctx context.Context, g *cli.Globals, status *clusterStatus) {
 	api, err := g.NodeAPI()
 	if err != nil {
@@ -155,7 +156,7 @@ func addReleases(ctx context.Context, g *cli.Globals, status *clusterStatus) {
 	status.FeatureLevel, status.LevelHeldBy = report.FeatureLevel, report.holders()
 	for _, reported := range report.Nodes {
 		if i := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.Node == reported.Node }); i >= 0 {
-			status.Nodes[i].Version = reported.Version
+			status.Nodes[i].Version, status.Nodes[i].distance = reported.Version, reported.distance
 		}
 	}
 }
@@ -235,13 +236,13 @@ func (s clusterStatus) tables() []*command.Table {
 	if s.WaitsFor != "" {
 		head.Add("waits for", s.WaitsFor)
 	}
-	rows := &command.Table{Header: []string{"NODE", "KAFKA", "REACHABLE", "LEADS", "COPIES", "IN-SYNC", "VERSION"}}
+	rows := &command.Table{Header: []string{"NODE", "KAFKA", "REACHABLE", "LEADS", "COPIES", "IN-SYNC", "VERSION", "ROUND-TRIP", "LAG"}}
 	columns := len(rows.Header)
 	if slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Role != "" }) {
 		rows.Header, columns = append(rows.Header, "ROLE"), columns+1
 	}
 	for _, n := range s.Nodes {
-		rows.Add([]any{n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync, cmp.Or(n.Version, "-"), n.Role}[:columns]...)
+		rows.Add([]any{n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync, cmp.Or(n.Version, "-"), formatSeconds(n.RoundTrip), formatSeconds(n.Lag), n.Role}[:columns]...)
 	}
 	return []*command.Table{head, rows}
 }

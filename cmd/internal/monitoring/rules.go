@@ -67,6 +67,10 @@ func Alerts() []Alert {
 			"{{ $value }} partitions have a replica that is offline or far behind.", "Find the node with 'stela cluster status'.",
 		},
 		{
+			"StelaFollowerLagging", "max by (job, node) (stela_raft_follower_lag_seconds) > 30", "2m", false,
+			"Node {{ $labels.node }} is more than 30 seconds behind, so a take-over on it would lose those writes.", "Check its disk and the network between the nodes.",
+		},
+		{
 			"StelaDiskFilling", "stela_storage_disk_free_bytes / stela_storage_disk_total_bytes < 0.15", "5m", false,
 			instance + " has {{ $value | humanizePercentage }} of its disk left.", "Delete topics, shorten their retention, or enlarge the disk.",
 		},

@@ -131,8 +131,15 @@ function nodesTable({ nodes, shards }) {
     { title: 'Console', minor: true, cell: (n) => n.http && h('a', { href: `//${n.http}/console` }, n.http) },
     { title: 'Version', minor: true, cell: (n) => n.version },
     { title: 'Shards led', numeric: true, cell: (n) => shardsLed(n, shards) },
+    { title: 'Round trip', numeric: true, minor: true, cell: (n) => seconds(n.roundTripSeconds) },
+    { title: 'Lag', numeric: true, minor: true, cell: (n) => seconds(n.lagSeconds) },
     { title: 'Disk free', numeric: true, cell: (n) => (n.diskBytes ? bytes(n.freeBytes) : '–') },
   ], nodes);
+}
+
+/** @param {number} [value] */
+function seconds(value) {
+  return value === undefined ? '–' : duration(1000 * value);
 }
 
 /** @param {NodeHealth} node */

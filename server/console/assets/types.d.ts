@@ -19,6 +19,8 @@ export interface NodeHealth {
   warnings?: string[];
   role?: 'joining' | 'draining' | 'leaving';
   votes: number;
+  roundTripSeconds?: number;
+  lagSeconds?: number;
   http?: string;
   version?: string;
   diskBytes: number;
