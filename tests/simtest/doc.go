@@ -73,7 +73,9 @@
 // a job is delayed (queue_drills.go). tier_capacity.go writes ten times the size of the disks.
 //
 // With the name "regions", the nodes are in two or three regions that are 60 ms apart, with a limited bandwidth and TCP's
-// buffers (regions.go). A region can also lose its power, go silent, or be cut off from the others.
+// buffers (regions.go). A region can also lose its power, go silent, or be cut off from the others. Between the episodes, the
+// leaders must return to leader.racks and hold no election (region_leaders.go). The scenario "regions-load" checks the
+// latency, a new disk, a drain, a silent region and a join at 3,000 entries a second (region_load.go).
 //
 // The scenario "link" migrates topics from a second cluster with transactions, compaction, trims and power failures
 // (link.go). Links are killed and doubled, the target has the faults above, and promotions come at random times.

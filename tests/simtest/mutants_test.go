@@ -461,8 +461,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "nodes: a drained node keeps leading", file: "replication/removal.go",
-		from:   "case state == registry.Draining:",
-		to:     "case false && state == registry.Draining:",
+		from:   "case state == members.Draining:",
+		to:     "case false && state == members.Draining:",
 		faults: "node-changes,kill", seeds: 10,
 	},
 }

@@ -33,6 +33,7 @@ type Result struct {
 	Seed       uint64         `json:"seed"`
 	Virtual    time.Duration  `json:"virtual"`
 	Linked     time.Duration  `json:"linked"` // the part of Virtual in which the first link ran
+	Calm       time.Duration  `json:"calm"`   // the part of Virtual in which regions were checked for elections
 	Faults     map[string]int `json:"faults"` // number of faults by type
 	Acks       int            `json:"acks"`
 	Reads      int            `json:"reads"`
@@ -166,7 +167,7 @@ func (r *run) simulate(ctx context.Context, names []string) {
 
 // isScenario reports whether a name selects something that has a cluster of its own and needs no episodes.
 func isScenario(name string) bool {
-	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink}, name) ||
+	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink, withRegionLoad}, name) ||
 		slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
 }
 
@@ -186,6 +187,9 @@ func (r *run) runScenarios(ctx context.Context, names []string) {
 	}
 	if err == nil && slices.Contains(names, withTierCapacity) {
 		err = r.exceedDisks(ctx)
+	}
+	if err == nil && slices.Contains(names, withRegionLoad) {
+		err = r.loadRegions(ctx)
 	}
 	if err == nil && slices.Contains(names, withLink) {
 		err = r.runLink(ctx, 3, 6*time.Minute)
@@ -220,6 +224,11 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	if err := r.work.Create(ctx); err != nil {
 		return err
 	}
+	if r.pinsLeaders() {
+		if err := r.pinLeaders(ctx, homeRegion); err != nil {
+			return err
+		}
+	}
 	r.work.Start(3, 2)
 	var unsubscribe func()
 	r.subscribers, unsubscribe = r.work.subscribe(ctx)
@@ -232,7 +241,9 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 			}
 		}
 		before := r.work.gatheredRuns(ctx)
-		sleepRandom(r.random, faultFreeTime)
+		if err := r.idle(ctx, time.Duration(r.random.Int64N(int64(faultFreeTime)))); err != nil {
+			return err
+		}
 		r.Gathered += max(0, r.work.gatheredRuns(ctx)-before)
 		if err := r.withStoreFaults(ctx, func() error { return r.episode(ctx, number, kinds) }); err != nil {
 			return err

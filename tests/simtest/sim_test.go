@@ -42,7 +42,7 @@ const defaultSeeds = "1-2"
 //	STELA_SIM_SEEDS=1-500  the seeds, or a single seed; default defaultSeeds
 //	STELA_SIM_TIME=2m      without STELA_SIM_SEEDS: start new, random seeds for this long
 //	STELA_SIM_TIERED=1     take those from the seeds with tiered topics
-//	STELA_SIM_FAULTS=a,b   types of faults, drills, "regions", "link", "link-short", "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
+//	STELA_SIM_FAULTS=a,b   types of faults, drills, "regions", "regions-load", "link", "link-short", "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
 //	STELA_SIM_LOG=1        print the nodes' logs to stderr
 //
 // Each seed runs in its own process on one processor. That is more efficient, and makes the scheduling of
@@ -267,6 +267,7 @@ func (t *totals) add(r *Result) {
 	t.seeds++
 	t.Virtual += r.Virtual
 	t.Linked += r.Linked
+	t.Calm += r.Calm
 	t.Acks += r.Acks
 	t.Reads += r.Reads
 	t.Appends += r.Appends
@@ -284,6 +285,9 @@ func (t *totals) text(elapsed time.Duration) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends, %d deliveries by queues, %d restores\n",
 		t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends, t.Deliveries, t.Restores)
+	if t.Calm > 0 {
+		fmt.Fprintf(&b, "cluster-hours in which regions must hold no election: %.1f\n", t.Calm.Hours())
+	}
 	if t.Linked > 0 {
 		fmt.Fprintf(&b, "cluster-hours with a running link: %.1f\n", t.Linked.Hours())
 	}
