@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/seaweed"
+	"github.com/stela-db/stela/internal/testkit/testoutput"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // NewSeaweedFS starts SeaweedFS as a process. It skips the test with -short. If the program is missing,
@@ -24,7 +24,7 @@ func StartSeaweedFS(t testing.TB) (Bucket, *seaweed.Server) {
 	if testing.Short() {
 		t.Skip("NOT TESTED with -short: no real S3 server is used; `make soak` does that")
 	}
-	output := &testcluster.Output{}
+	output := &testoutput.Buffer{}
 	server := &seaweed.Server{Dir: t.TempDir(), Port: testport.Reserve(t, seaweed.Ports), Bucket: Name, Output: output}
 	t.Cleanup(func() {
 		if server.Kill(); t.Failed() {

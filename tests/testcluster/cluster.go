@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testkit/testoutput"
 	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
@@ -39,6 +40,9 @@ type Cluster struct {
 	nodes   []node    // An element is nil until the node starts, and again after Stop or Kill.
 	outputs []*Output // The output of a node is kept across its restarts.
 }
+
+// An Output keeps the most recent text that a node or a process has printed.
+type Output = testoutput.Buffer
 
 // A node is one run of a process or an embedded server.
 type node interface {
