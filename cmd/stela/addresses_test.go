@@ -23,6 +23,7 @@ import (
 )
 
 func TestAddressesOfTwoClusters(t *testing.T) {
+	t.Parallel()
 	a := newTestCluster(t, 1)
 	a.StartAll()
 	b := newTestCluster(t, 1)
@@ -42,6 +43,7 @@ func TestAddressesOfTwoClusters(t *testing.T) {
 }
 
 func TestAddressSpellings(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.Kafka(1)+", inside://"+c.Kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
@@ -58,6 +60,7 @@ func TestAddressSpellings(t *testing.T) {
 }
 
 func TestWrongAdvertisedAddress(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	bootstrap, advertised := testport.Address(t), testport.Address(t)
 	c.Flags = append(c.Flags, "--kafka", "wrong://"+bootstrap+","+advertised)
@@ -116,6 +119,7 @@ func TestFirstBrokerIsFrozen(t *testing.T) {
 
 // After retries, the error would name the deadline in parentheses.
 func TestBrokersWithoutTheirHTTPAddress(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runSteps(t, c, []commandStep{{line: "topic create ledger -c eventstore.enable=true"}})

@@ -9,6 +9,7 @@ import (
 )
 
 func TestBackupAndRestoreCommands(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1, "--auth", "optional")
 	c.StartAll()
 	s, location := shellAt(t, c.Cluster), filepath.Join(t.TempDir(), "backups")

@@ -30,6 +30,7 @@ func (d *changingDialer) dial(ctx context.Context, network, address string) (net
 // TestFromOpenToSecured secures a cluster under load as docs/security.md describes, in two rolling restarts. A producer runs through all
 // of it and changes over in between, and a consumer with a password relieves one without. Then all certificates are renewed.
 func TestFromOpenToSecured(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)

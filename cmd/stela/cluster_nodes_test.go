@@ -46,6 +46,7 @@ func TestDrainAndRemove(t *testing.T) {
 }
 
 func TestJoinNeedsACertificateOfTheCluster(t *testing.T) {
+	t.Parallel()
 	c := &growingCluster{testCluster: newTestCluster(t, 2), members: []int{1}}
 	c.Size = 1
 	ours, foreign := filepath.Join(c.Dir, "ours"), filepath.Join(c.Dir, "foreign")

@@ -51,6 +51,7 @@ func runSteps(t *testing.T, c *testCluster, steps []commandStep) {
 
 // TestCommands runs commands against a node, one after the other.
 func TestCommands(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runSteps(t, c, []commandStep{
@@ -119,6 +120,7 @@ func TestCommands(t *testing.T) {
 
 // TestUsersAndACLs manages users and what they may do.
 func TestUsersAndACLs(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1, "--auth", "optional")
 	c.StartAll()
 	runSteps(t, c, []commandStep{
@@ -156,6 +158,7 @@ func TestUsersAndACLs(t *testing.T) {
 // TestSomeOfSeveralNames runs commands with existing and missing names. The existing ones are processed, and each missing
 // one is reported on its own line.
 func TestSomeOfSeveralNames(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	for _, topic := range []string{"a", "b"} {
@@ -196,6 +199,7 @@ func TestSomeOfSeveralNames(t *testing.T) {
 
 // TestTopicConfigs sets topic configs with --config, as with Kafka's tools, also when a file with such a name exists.
 func TestTopicConfigs(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	file := filepath.Join(t.TempDir(), "a=b.yaml")
@@ -322,6 +326,7 @@ func TestClusterUp(t *testing.T) {
 
 // TestDump prints the files of a stopped node.
 func TestDump(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	mustStela(t, strings.Repeat("line\n", 100), "produce", "t", "-b", c.Kafka(1), "-z", "zstd")

@@ -25,6 +25,7 @@ func stelaCommand(t *testing.T, c *testCluster, line string) *exec.Cmd {
 }
 
 func TestConsoleConsumerGroups(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	const consume = "kafka-console-consumer.sh --topic t --max-messages 1 "
@@ -40,6 +41,7 @@ func TestConsoleConsumerGroups(t *testing.T) {
 
 // TestConsoleConsumerCommitsItsStart: a group that has printed nothing yet goes on from where it first started.
 func TestConsoleConsumerCommitsItsStart(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-console-producer.sh --topic t", stdin: "1\n"}})
@@ -64,6 +66,7 @@ func TestConsoleConsumerCommitsItsStart(t *testing.T) {
 
 // TestConsumerWithClosedOutput: as after "| head". The member leaves its group, and commits nothing that it could not print.
 func TestConsumerWithClosedOutput(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-console-producer.sh --topic t", stdin: "1\n"}})
@@ -82,6 +85,7 @@ func TestConsumerWithClosedOutput(t *testing.T) {
 }
 
 func TestConsoleProducerEndsOnInterrupt(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-topics.sh --create --topic t", out: "Created topic t.\n"}})
@@ -101,6 +105,7 @@ func TestConsoleProducerEndsOnInterrupt(t *testing.T) {
 }
 
 func TestRecordWithoutKeyInCompactedTopic(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runScripts(t, c, []scriptStep{

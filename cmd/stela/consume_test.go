@@ -8,6 +8,7 @@ import (
 
 // TestConsumeAfterKill runs commands that need a leader before a new one has replaced a killed one.
 func TestConsumeAfterKill(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	brokers := strings.Join(c.Brokers(), ",")

@@ -26,6 +26,7 @@ const (
 // TestFlippedBits flips a bit on each of three nodes: in a batch, in a record's header and in an entry's rows. All records can
 // be read from every leader, also after a restart, and every disk is repaired.
 func TestFlippedBits(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3, "--tail-bytes", "1MiB", "--read-cache-bytes", "1MiB", "--segment-bytes", "16MiB", "--scrub-rate", "64MiB")
 	c.StartAll()
 	c.createTopic(rotTopic, rotPartitions, nil)

@@ -173,6 +173,7 @@ func readNumbers(t *testing.T, c *testCluster) map[int64]int {
 // or duplicated. The benchmark measures the pause in acknowledgements, and the tests of package
 // replication bound it in virtual time.
 func TestKillLeader(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
@@ -191,6 +192,7 @@ func TestKillLeader(t *testing.T) {
 
 // TestKillAll repeatedly kills all three nodes at once.
 func TestKillAll(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)

@@ -14,6 +14,7 @@ import (
 
 // Each command runs as a user without permissions, and must succeed once an administrator has followed its hints.
 func TestDenialsNameThePermission(t *testing.T) {
+	t.Parallel()
 	private, dir := t.TempDir(), t.TempDir()
 	if _, err := certs.Create(private, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{"admin"}}); err != nil {
 		t.Fatal(err)

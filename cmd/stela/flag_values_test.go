@@ -71,6 +71,7 @@ func TestSettingsCanBeOverridden(t *testing.T) {
 }
 
 func TestBrokerConfigCanBeOverridden(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.Flags = append(c.Flags, "-c", "num.partitions=2", "-c", "num.partitions=5")
 	c.StartAll()

@@ -101,6 +101,7 @@ func (c *growingCluster) awaitHealth() {
 // TestGrowAndShrink takes a cluster from one node to three, five and three, none of which is among the
 // first three. A node is killed during each change. The clients are told only of the first node.
 func TestGrowAndShrink(t *testing.T) {
+	t.Parallel()
 	c := &growingCluster{testCluster: newTestCluster(t, 6), members: []int{1}}
 	c.Size = 1
 	c.start(1)

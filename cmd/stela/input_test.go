@@ -35,6 +35,7 @@ func TestAppendedTextIsUTF8(t *testing.T) {
 
 // TestInputs reads files in the encodings and formats that editors, spreadsheets and other tools write.
 func TestInputs(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	at := []string{"-b", c.Kafka(1), "--http", c.HTTP(1)}
@@ -100,6 +101,7 @@ func deleteBefore(t *testing.T, cl *kgo.Client, topic string, offset int64) {
 
 // TestGroupBelowLogStart checks that 'consume --exit' does not wait for deleted records, and that they do not count as lag.
 func TestGroupBelowLogStart(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	at := []string{"-b", c.Kafka(1), "--http", c.HTTP(1)}

@@ -39,6 +39,7 @@ func runScripts(t *testing.T, c *testCluster, steps []scriptStep) {
 
 // TestKafkaScripts calls the scripts as people do who come from Kafka.
 func TestKafkaScripts(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	truncated := filepath.Join(t.TempDir(), "offsets.json")
@@ -90,6 +91,7 @@ func TestKafkaScripts(t *testing.T) {
 
 // TestKafkaGroupScript: groups are described and reset as with Kafka's script, whose columns others parse.
 func TestKafkaGroupScript(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	plan := filepath.Join(t.TempDir(), "plan.csv")
@@ -130,6 +132,7 @@ func TestKafkaGroupScript(t *testing.T) {
 
 // TestKafkaAdminScripts: configs, quotas, passwords and ACLs.
 func TestKafkaAdminScripts(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	const (
@@ -184,6 +187,7 @@ func TestKafkaAdminScripts(t *testing.T) {
 
 // TestKafkaClusterScripts: leaders, the quorum and features.
 func TestKafkaClusterScripts(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	file := filepath.Join(t.TempDir(), "partitions.json")
@@ -241,6 +245,7 @@ func TestInstallKafkaScripts(t *testing.T) {
 }
 
 func TestReplicaAssignment(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	const topics = "kafka-topics.sh --topic t "

@@ -10,6 +10,7 @@ import (
 
 // Any client can choose names. No command may pass their control characters to a terminal.
 func TestNamesStayText(t *testing.T) {
+	t.Parallel()
 	const (
 		controls = "\x1b\x7f\u009b\u202e\r"
 		name     = "a" + controls + "\nforged\tz"

@@ -18,6 +18,7 @@ import (
 
 // TestRestartInTurn restarts the nodes of a cluster under load one at a time, as an upgrade does.
 func TestRestartInTurn(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
@@ -40,6 +41,7 @@ func (c *testCluster) restartInTurn(l *load) {
 
 // TestWipedNode deletes a node's data and restarts it. It joins with a new incarnation and copies everything from its peers.
 func TestWipedNode(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
@@ -86,6 +88,7 @@ func fillBytes(t *testing.T, c *testCluster, bytes int) {
 // TestGroupThroughCrashes has a group of two members read a load while leaders are killed. No record is skipped, and
 // committed offsets never go back.
 func TestGroupThroughCrashes(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)

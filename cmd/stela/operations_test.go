@@ -26,6 +26,7 @@ func (c *testCluster) wantRecords(topic string, want int) {
 
 // TestAddNodes turns a single node into a cluster of three, and then loses that node.
 func TestAddNodes(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.Size = 1
 	c.StartAll()
@@ -41,6 +42,7 @@ func TestAddNodes(t *testing.T) {
 
 // TestRestoreBackup copies the directory of a stopped node, and restores it as a new cluster and as a single node.
 func TestRestoreBackup(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic("t", 2, nil)

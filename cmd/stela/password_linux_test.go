@@ -94,6 +94,7 @@ func hidesInput(terminal *os.File) error {
 
 // TestPasswordsOnATerminal types passwords. They are asked for twice if they are new, and are never shown.
 func TestPasswordsOnATerminal(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1, "--auth", "optional")
 	c.StartAll()
 	for _, test := range []struct {

@@ -11,6 +11,7 @@ import (
 )
 
 func TestSeekSpellings(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	c.createTopic("t", 1, nil)
@@ -76,6 +77,7 @@ func TestReadCommitted(t *testing.T) {
 }
 
 func TestScriptWarnsAboutResetIntoTheFuture(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runSteps(t, c, []commandStep{{line: "produce t", stdin: "1\n"}})

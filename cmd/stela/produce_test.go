@@ -6,6 +6,7 @@ import (
 )
 
 func TestProduceLineSizes(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	large := strings.Repeat("x", 2_000_000) + "\n"
@@ -25,6 +26,7 @@ func TestProduceLineSizes(t *testing.T) {
 }
 
 func TestProduceKey(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	s := shellAt(t, c.Cluster)

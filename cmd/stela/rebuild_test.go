@@ -22,6 +22,7 @@ import (
 
 // TestDeleteIndex deletes the index of each node in turn. It is rebuilt from the log, and clients see the same data as before.
 func TestDeleteIndex(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("nodes=%d", nodes), func(t *testing.T) {
 			c := newTestCluster(t, nodes, "--heartbeat", "5s") // no elections except after restarts

@@ -28,6 +28,7 @@ func (c *testCluster) fill(cl *kgo.Client, topic string, count int) {
 
 // TestRecoverNode removes the log of a single node. The node refuses to start until the loss is accepted.
 func TestRecoverNode(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	c.createTopic("t", 1, nil)
@@ -56,6 +57,7 @@ func TestRecoverNode(t *testing.T) {
 // TestLostLogWhileOneIsDown removes the log of one node while another is down that may be the only one with all records. The
 // cluster waits for it, names it, and then repairs itself.
 func TestLostLogWhileOneIsDown(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	c.createTopic("t", 1, nil)

@@ -107,6 +107,7 @@ func TestBadConfiguration(t *testing.T) {
 
 // TestFolderInUse starts a second process on a running node's directory.
 func TestFolderInUse(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	checkCommandFails(t, []string{"serve", "--data", c.Directory(1), "--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0"}, c.Directory(1), "in use by another process")
@@ -122,6 +123,7 @@ func TestNodeNumbersStartAtOne(t *testing.T) {
 
 // TestForeignFolder starts nodes on the data directories of other nodes.
 func TestForeignFolder(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	other := newTestCluster(t, 3)
@@ -185,6 +187,7 @@ func hashFile(t *testing.T, path string) string {
 // TestCorruptSegment changes an acknowledged record of a stopped node. The start detects a changed header, and corrects a
 // single byte of it from its checksum. A changed payload is detected by a reader at the latest.
 func TestCorruptSegment(t *testing.T) {
+	t.Parallel()
 	for name, places := range map[string]func(at int64) []int64{
 		"byte of the header": func(at int64) []int64 { return []int64{at/512*512 + 17} },
 		"header":             func(at int64) []int64 { return []int64{at/512*512 + 17, at/512*512 + 25} },

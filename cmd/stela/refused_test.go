@@ -13,6 +13,7 @@ import (
 
 // TestRefused connects in wrong ways to a node with TLS and users, and to one without. Each command says what to do instead.
 func TestRefused(t *testing.T) {
+	t.Parallel()
 	folder, other, public := t.TempDir(), t.TempDir(), t.TempDir()
 	for _, where := range []string{folder, other} {
 		// The certificate is not valid for localhost, where the node can be reached as well.

@@ -8,6 +8,7 @@ import (
 )
 
 func TestRepairsAreCommands(t *testing.T) {
+	t.Parallel()
 	cold, copies := t.TempDir(), t.TempDir()
 	c := newTestCluster(t, 1, "--tier", cold, "--backup", t.TempDir())
 	c.StartAll()

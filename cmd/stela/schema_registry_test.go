@@ -45,6 +45,7 @@ func securedRegistry(t *testing.T, registry http.Handler) []string {
 }
 
 func TestSchemaRegistryInConsume(t *testing.T) {
+	t.Parallel()
 	registry, c := testregistry.New(t), newTestCluster(t, 1)
 	c.StartAll()
 	c.createTopic("t", 1, nil)

@@ -9,6 +9,7 @@ import (
 )
 
 func TestNodeReloadsOnHangup(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	for sent := 1; sent <= 2; sent++ {

@@ -11,6 +11,7 @@ import (
 
 // TestFirstBrokerWithoutPeers gives a command three brokers: one that finds none of its peers, a dead one and a healthy one.
 func TestFirstBrokerWithoutPeers(t *testing.T) {
+	t.Parallel()
 	healthy := newTestCluster(t, 3)
 	healthy.StartAll()
 	healthy.createTopic("t", 1, nil)

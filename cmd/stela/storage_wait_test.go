@@ -13,6 +13,7 @@ import (
 )
 
 func TestReadersSayWhyTheyWait(t *testing.T) {
+	t.Parallel()
 	cold := t.TempDir() + "/cold"
 	c := newTestCluster(t, 1, "--tier", cold)
 	c.StartAll()

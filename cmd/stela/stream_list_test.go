@@ -9,6 +9,7 @@ import (
 
 // A cursor from one node continues the list on another, which sees every acknowledged append.
 func TestStreamListOnEveryNode(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 3)
 	c.StartAll()
 	on := func(node int, args ...string) []string {
@@ -50,6 +51,7 @@ func TestStreamListOnEveryNode(t *testing.T) {
 }
 
 func TestStreamReadByType(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	run := func(args ...string) string {

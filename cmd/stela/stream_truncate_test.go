@@ -6,6 +6,7 @@ import (
 )
 
 func TestStreamTruncateAndErase(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	args := func(line string) []string { return append(strings.Fields(line), "-b", c.Kafka(1), "--http", c.HTTP(1)) }

@@ -12,6 +12,7 @@ import (
 )
 
 func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
+	t.Parallel()
 	cold, copies := filepath.Join(t.TempDir(), "cold"), t.TempDir()
 	c := newTestCluster(t, 1, "--tier", cold)
 	c.StartAll()

@@ -13,6 +13,7 @@ import (
 
 // TestToken logs in with tokens of an OpenID provider whose keys are in a file, to Kafka's port and over HTTP.
 func TestToken(t *testing.T) {
+	t.Parallel()
 	folder, public := t.TempDir(), t.TempDir()
 	if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{"admin"}}); err != nil {
 		t.Fatal(err)

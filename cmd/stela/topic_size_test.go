@@ -10,6 +10,7 @@ import (
 )
 
 func TestOperatorSeesTheTier(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	location, export := filepath.Join(dir, "tier"), filepath.Join(dir, "export.jsonl")
 	c := testcluster.New(t, 1, "--tier", location)

@@ -6,6 +6,7 @@ import (
 )
 
 func TestShopTopicsAreOrdinaryUntilConverted(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	runSteps(t, c, []commandStep{
@@ -29,6 +30,7 @@ func TestShopTopicsAreOrdinaryUntilConverted(t *testing.T) {
 }
 
 func TestTopicConfigsWithoutEffectAreReported(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	for _, step := range []struct{ line, out, warning string }{
@@ -45,6 +47,7 @@ func TestTopicConfigsWithoutEffectAreReported(t *testing.T) {
 }
 
 func TestScriptsReportConfigsWithoutEffect(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	for _, step := range []struct{ line, warning string }{

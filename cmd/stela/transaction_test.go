@@ -27,6 +27,7 @@ func openTransaction(t *testing.T, c *testCluster, value string) *kgo.Client {
 // TestForceTerminateTransaction: consumers get past the transaction, and its producer cannot commit it any more. The
 // script asks for a timeout of 1 s, since the cluster may no longer allow that of the producer.
 func TestForceTerminateTransaction(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	producer := openTransaction(t, c, "aborted")
@@ -46,6 +47,7 @@ func TestForceTerminateTransaction(t *testing.T) {
 
 // TestReadToMarker: the last offset of a topic may be a transaction's marker, which is no record to print or to wait for.
 func TestReadToMarker(t *testing.T) {
+	t.Parallel()
 	c := newTestCluster(t, 1)
 	c.StartAll()
 	producer := openTransaction(t, c, "a")

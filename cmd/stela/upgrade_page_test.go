@@ -14,6 +14,7 @@ import (
 // TestDocumentedReadinessCheck runs the check of the rolling upgrade against a node that is set up
 // like the three nodes of docs/security.md.
 func TestDocumentedReadinessCheck(t *testing.T) {
+	t.Parallel()
 	testprogram.Require(t, "curl")
 	page, err := os.ReadFile("../../docs/upgrading.md")
 	if err != nil {
