@@ -11,8 +11,9 @@ SHELL := bash
 # different directories also share the build cache. Only debuggers need DWARF, which takes long to
 # write. One tag removes gRPC's trace pages, whose templates make the linker keep every method. The
 # other removes gonum's image formats, because the benchmark draws only SVG.
+BUILDFLAGS         := -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace,minimal
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace,minimal
+export GOFLAGS     += $(BUILDFLAGS)
 export GO          ?= go
 # The compiler and the linker need a seventh less time if they collect their garbage less often.
 export GOFLAGS     += '-toolexec=env GOGC=400'
@@ -27,7 +28,8 @@ CONFIG    := --config '$(CURDIR)/.golangci.yml'
 # GOTEST NAME ARGUMENTS runs `go test` and keeps each test's result in test-results/. The tests
 # that start processes share the programs in bin/.
 GOTEST := STELA_TEST_PROGRAMS='$(CURDIR)/bin' '$(CURDIR)/.ci/gotest'
-# With this tag, virtual time advances while a goroutine waits for a mutex of franz-go.
+# With the tag synctests, virtual time advances while a goroutine waits for a mutex of franz-go. The
+# static checks use it too, so that they share the compiled tests.
 TAGS   := -tags grpcnotrace,minimal,synctests
 SIM    := $(GO) test $(TAGS) -count=1 -timeout 0 -v
 QUIET  := grep --line-buffered -v '^=== '
@@ -35,9 +37,10 @@ QUIET  := grep --line-buffered -v '^=== '
 # The seed of the property tests in the gate. `make soak` draws new seeds.
 SEED ?= 1
 
-# `make test` leaves out the tests that take the most CPU time, and the benchmark's drivers for other
-# systems. With ALL=1, as in `make ci`, it runs them too.
-SLOW := ^Test(Sim|OldFolder|OldCopies|OldDividedStates|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
+# `make test` leaves out the tests in tests/slow.txt, the suites for earlier releases and the house
+# rules, and the benchmark's drivers for other systems. With ALL=1, as in `make ci`, it runs them too.
+SLOW     = ^($(shell grep ^Test tests/slow.txt | paste -sd '|' -))$$
+PACKAGES = $(shell $(GO) list ./... | grep -vE '/tests/(charttest|crossing|endurance$(if $(ALL),,|compat|tidy))$$')
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
 APART := ^Test(Chart|ChartExample|ChartValues|Crossings|Endurance)$$
@@ -65,6 +68,11 @@ help: ## list the targets
 build: ## build bin/stela and bin/shop
 	@.ci/build stela shop
 
+# Go compiles every package again if one of these settings differs.
+.PHONY: env
+env: ## print the settings with which go commands reuse what make has compiled: eval "$(make env)"
+	@echo "export CGO_ENABLED=$(CGO_ENABLED) GOFLAGS='$(BUILDFLAGS)'"
+
 .PHONY: demo
 demo: ## build, then run three nodes and the order services, kill a leader and rebuild a database
 	@.ci/build stela
@@ -81,14 +89,15 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 
 # Many tests mostly wait for processes, so more packages run at once than a small machine has cores.
 # Those that wait longest start first, or they would run alone at the end.
-# With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
+# With -short, rapid runs a fifth of its checks, so 500 gives its usual 100. The tests' heaps are
+# small, so by default the garbage collector would take a quarter of their time.
 .PHONY: test-product test-peers test-examples
 test-product:
-	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(APART)$(if $(ALL),,|$(SLOW))' \
-		./cmd/stela ./services/framework ./tests/shop ./server/kafka ./tests/compat ./tests/simtest ./...
+	@GOGC=300 RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m $(if $(ALL),,-skip '$(SLOW)') \
+		./cmd/stela ./services/framework ./tests/shop ./server/kafka $(if $(ALL),./tests/compat) ./tests/simtest $(PACKAGES)
 
 test-peers:
-	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
+	@cd bench/peers && $(GOTEST) peers $(TAGS) -short -timeout 10m ./...
 
 test-examples:
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
@@ -129,11 +138,11 @@ module: ## check that go.mod and go.sum list exactly what is used
 
 .PHONY: vet
 vet: ## run go vet
-	for module in $(MODULES); do $(GO) -C $$module vet ./...; done
+	for module in $(MODULES); do $(GO) -C $$module vet $(TAGS) ./...; done
 
 .PHONY: lint
 lint: ## run golangci-lint and shellcheck
-	for module in $(MODULES); do (cd $$module && $(LINT) run $(CONFIG) --allow-serial-runners ./...); done
+	for module in $(MODULES); do (cd $$module && $(LINT) run $(CONFIG) --build-tags $(lastword $(TAGS)) --allow-serial-runners ./...); done
 	shellcheck $(SCRIPTS)
 
 $(WEB)/node_modules: $(WEB)/package-lock.json

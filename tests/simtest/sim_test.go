@@ -34,7 +34,7 @@ const resultPrefix = "RESULT "
 // fails, and its goroutines are reported.
 const hangsAfter = 10 * time.Minute
 
-// defaultSeeds run in `make test`. One of them takes snapshots often and the other does not.
+// defaultSeeds run in `make ci`. One of them takes snapshots often and the other does not.
 const defaultSeeds = "1-2"
 
 // TestSim runs seeds of the simulation. It is configured by environment variables:

@@ -2,6 +2,7 @@ package tidy
 
 import (
 	"go/ast"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -151,8 +152,9 @@ func read(t *testing.T, page string) string {
 	return string(text)
 }
 
-// TestCommands checks that every `go test` command in the docs finds a test in each package that it names.
-func TestCommands(t *testing.T) {
+// testsByPackage returns the names of all tests.
+func testsByPackage(t *testing.T) map[string][]string {
+	t.Helper()
 	tests := map[string][]string{}
 	for _, s := range parseAll(t) {
 		for _, decl := range s.file.Decls {
@@ -161,6 +163,22 @@ func TestCommands(t *testing.T) {
 			}
 		}
 	}
+	return tests
+}
+
+// A slow test that was renamed would otherwise return to `make test` unnoticed.
+func TestSlowTestsExist(t *testing.T) {
+	names := slices.Concat(slices.Collect(maps.Values(testsByPackage(t)))...)
+	for line := range strings.Lines(read(t, "tests/slow.txt")) {
+		if name := strings.TrimSpace(line); name != "" && name[0] != '#' && !slices.Contains(names, name) {
+			t.Errorf("tests/slow.txt: there is no test %s", name)
+		}
+	}
+}
+
+// TestCommands checks that every `go test` command in the docs finds a test in each package that it names.
+func TestCommands(t *testing.T) {
+	tests := testsByPackage(t)
 	command := regexp.MustCompile(`go test ((?:\./[a-z/]+ )+)-run ('[^']+'|[A-Za-z]+)`)
 	walk(t, func(page string) {
 		if !strings.HasSuffix(page, ".md") {
