@@ -6,6 +6,28 @@ import (
 	"testing"
 )
 
+// A pool may drop what it gets, and does so at random under the race detector, so one reuse in many attempts counts.
+func TestSmallWriteSetsAreReused(t *testing.T) {
+	if !isReused(func(*Tx) {}) {
+		t.Error("no transaction gets the map of the one before it")
+	}
+}
+
+func isReused(enlarge func(*Tx)) bool {
+	d := NewScratch()
+	for range 100 {
+		first, second := d.Begin(), d.Begin()
+		enlarge(first)
+		first.set([]byte("k"), nil)
+		used := reflect.ValueOf(first.writes).UnsafePointer()
+		first.Discard()
+		if second.set([]byte("k"), nil); reflect.ValueOf(second.writes).UnsafePointer() == used {
+			return true
+		}
+	}
+	return false
+}
+
 func TestLargeWriteSetsAreNotReused(t *testing.T) {
 	for name, enlarge := range map[string]func(*Tx){
 		"reserved": func(tx *Tx) { tx.Reserve(1000) },
@@ -16,13 +38,7 @@ func TestLargeWriteSetsAreNotReused(t *testing.T) {
 			clear(tx.writes)
 		},
 	} {
-		d := NewScratch()
-		first, second := d.Begin(), d.Begin()
-		enlarge(first)
-		first.set([]byte("k"), nil)
-		large := reflect.ValueOf(first.writes).UnsafePointer()
-		first.Discard()
-		if second.set([]byte("k"), nil); reflect.ValueOf(second.writes).UnsafePointer() == large {
+		if isReused(enlarge) {
 			t.Errorf("the next transaction gets a large map that was %s", name)
 		}
 	}
