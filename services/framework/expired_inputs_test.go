@@ -230,20 +230,33 @@ func TestExpiredInputs(t *testing.T) {
 	}
 }
 
-// Deleting the directory does not get a service past the removed events of a trusted topic.
+// Deleting the directory does not get a service past the removed events of a trusted topic, so it must not advise only that.
 func TestStepAfterRemoval(t *testing.T) {
-	for _, trusted := range [][]string{nil, {"sales"}, {"returns", "sales"}} {
-		c := NewEntity[soldLot]("till")
-		for _, topic := range trusted {
-			c.Trust(topic, "shop")
-		}
-		for _, topic := range []string{"sales", "returns"} {
-			On(c, topic, "sold", nil, func(*Decider, soldLot, soldLot) error { return nil })
-		}
-		d := c.Definition()
-		step := (&topicView{env: &env{definition: &d}}).stepAfterRemoval(client.Offsets{"sales": {1}, "returns": {1}})
-		if strings.Contains(step, "needs all events of "+strings.Join(trusted, ", ")) != (len(trusted) > 0) {
-			t.Errorf("trusting %v: %s", trusted, step)
-		}
+	for isTrusted, advice := range map[bool]string{false: "to go on without removed inputs, delete", true: "needs all events of sales, so restore"} {
+		withTill(t, func(l *till) {
+			release := auction{arrange: func([]Component) []Component {
+				c := NewEntity[soldLot]("till")
+				if isTrusted {
+					c.Trust("sales", "shop")
+				}
+				On(c, "sales", "sold", nil, func(*Decider, soldLot, soldLot) error { return nil })
+				return []Component{c}
+			}}
+			exit := func(keepDisk bool) error {
+				err := l.deploy(0, release, keepDisk)
+				time.Sleep(10 * time.Second)
+				return errors.Join(err, l.instances[0].Load().stop())
+			}
+			l.send("{}")
+			l.must(exit(false))
+			l.send("{}", "{}")
+			l.expireAll()
+			if err := exit(true); err == nil || !strings.Contains(err.Error(), advice) {
+				l.t.Errorf("trusted: %t: the service exits with %v, want %q", isTrusted, err, advice)
+			}
+			if err := exit(false); (err != nil) != isTrusted || isTrusted && !strings.Contains(err.Error(), advice) {
+				l.t.Errorf("trusted: %t: with an empty directory, the service exits with %v", isTrusted, err)
+			}
+		})
 	}
 }
