@@ -49,6 +49,8 @@ func (c *callState) intent(stream string) Intent {
 // to act once. A later call has a new key. It starts when request returns true after false, or
 // returns another request after the outcome. Limits and retries are the defaults of Effect; the
 // functions in tune may change them. send gets the personal values of the request decrypted.
+//
+// A new call applies to all streams, unless you add Entity.FromNowOn.
 func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 	send func(ctx context.Context, key string, request Q) (R, error), handle func(d *Decider, s S, response R) error, tune ...func(*Effect),
 ) {
@@ -143,43 +145,72 @@ func (e Effect) Input(intent Intent, outcome event.Event) Input {
 	return Input{StoredEvent: in, Outcome: !e.ownIDs}
 }
 
-// foldCalls updates the calls of a stream whose state e has just changed.
-func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) error {
-	for _, call := range c.calls {
-		name := call.effect.Name
-		first := c.firstNames.of(deploy.Call, name)
-		current, known := row.Calls[name]
-		request, wanted := call.request(row.State)
-		if known && !current.Done && (!wanted || call.effect.isOutcome(tx, first, current.Key, e)) {
-			pendingCalls.Delete(tx, name, e.Stream)
-			current.Done = true
-			row.Calls[name] = current
+// callKey returns the key of the call that an event starts. The version alone would repeat a key after the topic is recreated.
+func callKey(entity, effect string, e *event.StoredEvent) string {
+	return event.StepID(entity, effect+" "+e.ID+" "+strconv.FormatInt(e.Version, 10), e.Stream)
+}
+
+// requestText returns the value of unclaimed.Request.
+func requestText(request any) string {
+	data, err := fastjson.Marshal(request)
+	if err != nil || reflect.ValueOf(request).Elem().IsZero() { // Many conditions return a zero request with false.
+		return ""
+	}
+	return string(data)
+}
+
+func (c *Entity[S]) keepEndedCalls(j *journal, row *entityRow[S]) {
+	for i := range c.calls {
+		call := &c.calls[i]
+		if _, known := row.Calls[call.effect.Name]; !known {
+			j.step(c.firstNames.effect(deploy.Call, call.effect.Name)).keepEnded(func() string {
+				request, _ := call.request(row.State)
+				return requestText(request)
+			})
 		}
-		if !wanted {
-			row.Calls = deleteKey(row.Calls, name)
-			continue
-		}
-		if known && !current.Done && call.effect.ownIDs {
-			continue // Every attempt with this key must have the same request.
-		}
-		data, err := fastjson.Marshal(request)
-		if err != nil {
+	}
+}
+
+// foldCall updates a call of a stream whose state e has just changed.
+func (c *Entity[S]) foldCall(j *journal, row *entityRow[S], e *event.StoredEvent, call *call[S]) (err error) {
+	name := call.effect.Name
+	step := j.step(c.firstNames.effect(deploy.Call, name))
+	isOutcome := func(key string) bool { return call.effect.isOutcome(j.tx, c.firstNames.of(deploy.Call, name), key, e) }
+	before, known := row.Calls[name]
+	own := step.resume(occurrence{before.Key, known && (before.Done || isOutcome(before.Key))})
+	request, wanted := call.request(row.State)
+	next, data := own, []byte(before.Request)
+	switch {
+	case !wanted:
+		next = occurrence{}
+	case known && call.effect.ownIDs && !own.done && (!step.recorded.exists() || step.recorded == own):
+		// Every attempt with this key must have the same request.
+	default:
+		if data, err = fastjson.Marshal(request); err != nil {
 			return fmt.Errorf("encode the request of call %s: %w", name, err)
 		}
-		if known && bytes.Equal(data, current.Request) {
-			continue
+		if !known || own != skipped && !bytes.Equal(data, before.Request) {
+			if next = (occurrence{key: e.ID}); call.effect.ownIDs {
+				next.key = callKey(c.name, step.effect, e)
+			}
 		}
-		current = callState{Key: e.ID, Request: data}
-		if call.effect.ownIDs {
-			// The version alone would repeat a key after the topic is recreated.
-			current.Key = event.StepID(c.name, "call:"+first+" "+e.ID+" "+strconv.FormatInt(e.Version, 10), e.Stream)
-		}
-		if row.Calls == nil {
-			row.Calls = map[string]callState{}
-		}
+	}
+	next = step.settle(own, next, isOutcome, func() string { return requestText(request) })
+
+	current := callState{Key: next.key, Request: data, Done: next.done}
+	if !wanted {
+		row.Calls = deleteKey(row.Calls, name)
+	} else if row.Calls == nil {
+		row.Calls = map[string]callState{name: current}
+	} else {
 		row.Calls[name] = current
+	}
+	switch wasPending := known && !before.Done; {
+	case wanted && !next.done && (!wasPending || next.key != before.Key || !bytes.Equal(data, before.Request)):
 		current.Correlation, current.TraceParent = e.Correlation, e.TraceParent
-		pendingCalls.Put(tx, current, name, e.Stream)
+		pendingCalls.Put(j.tx, current, name, e.Stream)
+	case wasPending && (!wanted || next.done):
+		pendingCalls.Delete(j.tx, name, e.Stream)
 	}
 	return nil
 }

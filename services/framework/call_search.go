@@ -23,7 +23,7 @@ func (s wakeup) raise() {
 // findCalls brings the backlog up to date with the state.
 func (w *worker) findCalls() error {
 	touched, now := w.backlog.takeTouched(), w.now()
-	scan := w.rescan.Swap(false) || !time.Now().Before(w.nextScan)
+	scan := w.rescan.Swap(false) || !time.Now().Before(w.nextScan) || w.isWaiting && !w.isContested()
 	if len(touched) == 0 && !scan {
 		return nil
 	}
@@ -35,29 +35,32 @@ func (w *worker) findCalls() error {
 	}
 	for _, stream := range touched {
 		_, pending := w.effect.intentOf(tx, stream)
-		w.backlog.set(stream, w.isToCall(stream, pending), now)
+		w.backlog.set(stream, w.isToCall(tx, stream, pending), now)
 	}
 	return tx.Err()
 }
 
 // isToCall reports whether this instance has to make a stream's call, and notes if another has.
-func (w *worker) isToCall(stream string, pending bool) bool {
+func (w *worker) isToCall(tx *state.Tx, stream string, pending bool) bool {
+	delete(w.unrecorded, stream)
 	pending = pending && w.isWarm(stream) && w.core.mayCall(stream)
 	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
 		return false
 	}
 	delete(w.others, stream)
-	return pending
+	return pending && !w.mustWait(tx, stream)
 }
 
 func (w *worker) scan(tx *state.Tx, now time.Time) {
 	started, found := time.Now(), map[string]bool{}
 	clear(w.others)
+	clear(w.unrecorded)
+	w.isWaiting = false
 	for after, more := "", true; more; {
 		page := w.effect.Pending(tx, after, effectPage)
 		for i := range page {
-			if after = page[i].Stream; w.isToCall(after, true) {
+			if after = page[i].Stream; w.isToCall(tx, after, true) {
 				found[after] = true
 				w.backlog.set(after, true, now)
 			}

@@ -84,12 +84,13 @@ func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(fastjson.Addr
 // An encoded event is one that a handler has appended, with its JSON.
 type encoded struct {
 	named
-	data []byte
+	data    []byte
+	journal []byte // its attribute "effects", once it has been folded
 }
 
 // marshal returns the JSON of an event.
 func marshal(e event.Event) ([]byte, error) {
-	if e, ok := e.(encoded); ok {
+	if e, ok := e.(*encoded); ok {
 		return e.data, nil
 	}
 	return fastjson.Marshal(fastjson.Addressable(e))

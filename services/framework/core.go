@@ -196,11 +196,14 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: resultAttribute, Value: result})
 				commandResults.Put(tx, result, stream, in.ID)
 			}
-			draft.Events = append(draft.Events, wire)
 			// The next input sees the result of this one. The transaction is discarded at the end.
 			if err := c.apply(tx, e); err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
+			if folded, ok := data.(*encoded); ok && len(folded.journal) > 0 {
+				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: string(folded.journal)})
+			}
+			draft.Events = append(draft.Events, wire)
 		}
 	}
 	if err := tx.EncodeRows(); errors.Is(err, state.ErrRow) {

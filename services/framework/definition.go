@@ -64,13 +64,15 @@ type Definition struct {
 	divided   bool // see Entity.Divide
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
+	// foldFor returns a Fold that shows its calls and timers to an observer. It is nil except for an entity.
+	foldFor func(observe func(effect string, own, next occurrence)) func(*state.Tx, event.StoredEvent) error
 
 	external *External // nil unless the rows are in a database that the instances share
 
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
 	shape      string
 	hasIndexes bool                      // which a release without shapes does not maintain
-	starts     map[reaction]time.Time    // from StartAt
+	starts     map[reaction]time.Time    // from StartAt; in a session, the result of storedStarts
 	rules      map[reaction]routing.Rule // of the reactions without a function
 
 	declared      deploy.Description                           // the part of the release's description that no other field has
@@ -155,6 +157,7 @@ type Input struct {
 
 	record    *client.Record // nil for commands, timers and outcomes
 	partition string         // as in a watermark; "" if the input has no position
+	before    time.Time      // the start of its reaction, if an earlier StartAt has added the input later
 }
 
 // An Intent is an external call that the log says is to be made.

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
@@ -24,6 +26,8 @@ type deployment struct {
 // An admission is the release of one component that has passed the check.
 type admission struct {
 	deploy.Component
+	starts   map[reaction]time.Time // see storedStarts
+	fold     checkpoints.Fold
 	recorded chan struct{} // closed once the log has its declarations
 	siblings []*admission  // whose reactions may be new
 }
@@ -82,12 +86,12 @@ func (d *deployment) check(ctx context.Context) error {
 	}
 	var changed []*admission
 	for i, c := range program.Components {
-		r, name := &admission{Component: c, recorded: make(chan struct{})}, d.definitions[i].Name
+		r, name := &admission{Component: c, starts: d.starts[i], fold: checkpoints.FoldOf(c.Release), recorded: make(chan struct{})}, d.definitions[i].Name
 		if d.releases[name] = r; !c.IsDeployed() && len(d.definitions[i].Inputs) > 0 {
 			changed = append(changed, r)
 		}
 		for _, f := range results[i] {
-			d.logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Text)
+			d.logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Summary())
 		}
 	}
 	for _, r := range d.releases {

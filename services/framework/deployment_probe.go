@@ -2,15 +2,19 @@ package framework
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
 const (
@@ -22,53 +26,154 @@ const (
 
 var errScanDone = errors.New("the scan has found its record")
 
-// confirm removes the findings whose probes match no stored event.
-func (s *survey) confirm(ctx context.Context, d *Definition, shared *checkpoints.Log, findings deploy.Findings) (deploy.Findings, error) {
-	byTopic, matched := map[string][]*deploy.Probe{}, map[*deploy.Probe]bool{}
-	for _, f := range findings {
-		if f.If != nil {
-			byTopic[f.If.Topic] = append(byTopic[f.If.Topic], f.If)
-		}
-	}
-	for _, probes := range byTopic {
-		if err := s.probe(ctx, d, shared, probes, matched); err != nil {
-			return nil, err
-		}
-	}
-	return slices.DeleteFunc(findings, func(f deploy.Finding) bool { return f.If != nil && !matched[f.If] }), nil
+// An inspection holds one component's release against the stored events.
+type inspection struct {
+	*survey
+	definition Definition // with its stored starts
+	shared     *checkpoints.Log
+	partitions int32 // of its own topic
 }
 
-// probe runs the probes of one topic in a single scan. They agree in Newest, which depends on the topic.
-func (s *survey) probe(ctx context.Context, d *Definition, shared *checkpoints.Log, probes []*deploy.Probe, matched map[*deploy.Probe]bool) error {
-	topic, onlyNewest := probes[0].Topic, probes[0].Newest
-	retained, err := s.retained(ctx, topic)
-	if err != nil {
-		return err
-	}
-	if onlyNewest {
-		for partition, end := range retained.end[topic] {
-			retained.start.Set(topic, int32(partition), max(retained.start.Offset(topic, int32(partition)), end-recentRecords))
-		}
-	}
-	decoder, _ := d.decoder(topic)
-	reader := &Core{definition: *d, decoders: map[string]event.Decoder{topic: decoder}} // Decoding needs no database.
-	newest := map[string]time.Time{}
-	return s.scan(ctx, topic, retained, func(r *client.Record) bool {
-		e, err := reader.decode(r)
-		isDropped := shared.HasDrop(checkpoints.Drop{RecordPosition: positionOf(r), TopicID: retained.id})
-		if e.Foreign || isDropped || onlyNewest && r.Time.Before(newest[e.Type]) {
-			return false
-		}
-		if _, isLeft := e.Data.(unread); isLeft && topic == d.Topic { // OnForeign leaves the JSON to the fold.
-			_, err = d.eventDecoders[e.Type](r.Value)
-		}
-		for _, p := range probes {
-			if p.Type == e.Type && (onlyNewest || !matched[p]) {
-				matched[p], newest[e.Type] = p.Matches(r.Value, err == nil), r.Time
+// confirm returns the findings that the stored events do not refute, with their evidence. It reads each topic once.
+func (n *inspection) confirm(ctx context.Context, findings deploy.Findings) (deploy.Findings, error) {
+	byTopic, decides := map[string][]*deploy.Probe{}, map[string]bool{}
+	for _, f := range findings {
+		if f.If != nil {
+			topic := f.If.Topic
+			if f.If.Fact != 0 {
+				topic = n.definition.Topic
 			}
+			byTopic[topic], decides[topic] = append(byTopic[topic], f.If), decides[topic] || f.Verdict == deploy.Rejected
 		}
-		return !onlyNewest && !slices.ContainsFunc(probes, func(p *deploy.Probe) bool { return !matched[p] })
+	}
+	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+		// A start does not wait long for what it only logs, because commands must not wait for inputs.
+		limited, cancel := ctx, func() {}
+		if !decides[topic] && !n.strict {
+			limited, cancel = context.WithTimeout(ctx, startWait)
+		}
+		isPartial, err := n.probe(limited, topic, byTopic[topic])
+		if cancel(); err != nil && (decides[topic] || n.strict) {
+			return nil, err
+		}
+		for _, p := range byTopic[topic] {
+			p.IsPartial = isPartial || err != nil
+		}
+	}
+	return findings.Confirmed(), nil
+}
+
+// probe runs the probes of one topic, one partition at a time, so that a divided instance needs no room for the whole state.
+func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.Probe) (isPartial bool, err error) {
+	retained, err := n.retained(ctx, topic)
+	if err != nil {
+		return false, err
+	}
+	decoder, _ := n.definition.decoder(topic)
+	events := eventProbes{
+		inspection: n, topicID: retained.id, newest: map[string]client.Record{}, waiting: map[string]client.Offsets{},
+		reader: &Core{definition: n.definition, decoders: map[string]event.Decoder{topic: decoder}}, // Decoding needs no database.
+	}
+	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 })
+	events.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact != 0 })
+	if topic != n.definition.Topic && n.definition.Topic != "" {
+		retained.start = events.beginReactions(topic, retained)
+	}
+	ends := retained.end[topic]
+	if isPartial = n.sample > 0 && n.sample < len(ends); isPartial {
+		ends = ends[:n.sample]
+	}
+	report := n.progress(topic, client.Offsets{topic: ends}, retained.start)
+	for i, end := range ends {
+		one := topicRange{id: retained.id, start: client.Offsets{}, end: client.Offsets{}}
+		one.start.Set(topic, int32(i), retained.start.Offset(topic, int32(i)))
+		one.end.Set(topic, int32(i), end)
+		read := func(visit func(*client.Record) error) error {
+			return n.scan(ctx, one, report, func(r *client.Record) error { events.visit(r); return visit(r) })
+		}
+		if len(facts) > 0 && end > 0 {
+			err = n.replay(one, read, facts)
+		} else {
+			err = read(func(*client.Record) error { return nil })
+		}
+		if err != nil {
+			return isPartial, err
+		}
+	}
+	for _, r := range events.newest {
+		events.match(&r, func(p *deploy.Probe) bool { return p.Newest && !events.isWaiting(p.Type, &r) })
+	}
+	return isPartial, nil
+}
+
+// eventProbes count the events of one topic.
+type eventProbes struct {
+	*inspection
+	probes  []*deploy.Probe
+	reader  *Core
+	topicID string
+	// Both maps are empty unless the probes are for reactions. They have each type's newest record, and where its reaction is.
+	newest  map[string]client.Record
+	waiting map[string]client.Offsets
+}
+
+// beginReactions finds the inputs that each reaction has yet to read, and returns where the scan has to start.
+func (e *eventProbes) beginReactions(topic string, retained topicRange) client.Offsets {
+	from := progress.Combine(retained.end, nil, func(end, _ int64) int64 { return end - recentRecords })
+	recorded := e.shared.Reactions()
+	for _, p := range e.probes {
+		r, at := reaction{Topic: topic, Type: p.Type}, retained.end
+		track := r
+		if start, hasStart := e.definition.starts[r]; !hasStart && !recorded[r].Added {
+			track = reaction{}
+		} else if _, goesBack := e.definition.starts[r.Before(start)]; goesBack {
+			track = r.Before(start)
+		}
+		for partition := range max(1, e.partitions) {
+			c, _ := e.shared.Checkpoint(checkpoints.Track{Partition: partition, Reaction: track})
+			at = progress.Min(at, c.Offsets)
+		}
+		if e.waiting[p.Type], from = at, progress.Min(from, at); p.Skipped {
+			from = progress.Min(from, nil)
+		}
+	}
+	return progress.Max(retained.start, from)
+}
+
+// isWaiting reports whether the release is going to read a record. A fold reads all of them.
+func (e *eventProbes) isWaiting(eventType string, r *client.Record) bool {
+	at, isInput := e.waiting[eventType]
+	start, _ := earliestStart(e.definition.starts, reaction{Topic: r.Topic, Type: eventType})
+	return !isInput || r.Offset >= at.Offset(r.Topic, r.Partition) && !r.Time.Before(start)
+}
+
+func (e *eventProbes) visit(r *client.Record) {
+	eventType := e.match(r, func(p *deploy.Probe) bool { return p.Skipped != e.isWaiting(p.Type, r) })
+	if _, isInput := e.waiting[eventType]; isInput && !r.Time.Before(e.newest[eventType].Time) {
+		e.newest[eventType] = *r
+	}
+}
+
+// match counts a record for the probes that apply to it. It returns its type, or a text that is none if it does not count.
+func (e *eventProbes) match(stored *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
+	r := *stored
+	decoded, err := e.reader.decode(&r)
+	if decoded.Foreign || isRemoval(&decoded) || e.shared.HasDrop(checkpoints.Drop{RecordPosition: positionOf(&r), TopicID: e.topicID}) {
+		return "\x00"
+	}
+	if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == e.definition.Topic { // OnForeign leaves the JSON to the fold.
+		_, err = e.definition.eventDecoders[decoded.Type](r.Value)
+	}
+	value := sync.OnceValue(func() (value any) {
+		_ = json.Unmarshal(r.Value, &value) // What is no JSON neither has nor lacks a member.
+		return value
 	})
+	for _, p := range e.probes {
+		if p.Type == decoded.Type && applies(p) && p.Matches(value, err == nil) {
+			p.Add(1, decoded.Stream)
+		}
+	}
+	return decoded.Type
 }
 
 // writerOf returns the service whose decisions are in a component's topic. That is the component itself
@@ -82,41 +187,40 @@ func (s *survey) writerOf(ctx context.Context, d *Definition) (writer string, er
 		return "", err
 	}
 	decoder, _ := d.decoder(d.Topic)
-	err = s.scan(ctx, d.Topic, retained, func(r *client.Record) bool {
+	err = s.scan(ctx, retained, s.progress(d.Topic, retained.end, retained.start), func(r *client.Record) error {
 		source, _ := r.Header(event.HeaderSource)
 		_, isDecision := r.Header("ce_" + originAttribute)
 		switch name, isService := strings.CutPrefix(string(source), event.Source("")); {
 		case isService && name == decoder.Writer:
 			writer = d.StoredName()
+			return errScanDone
 		case isService && isDecision:
 			writer = name
 		}
-		return writer == d.StoredName()
+		return nil
 	})
 	return writer, err
 }
 
-// scan visits a range of records until isDone returns true.
-func (s *survey) scan(ctx context.Context, topic string, retained topicRange, isDone func(*client.Record) bool) error {
-	total, read, reported := retained.end.Events()-retained.start.Events(), 0, time.Now()
-	if total <= 0 {
-		return nil
+// progress returns a function that counts one record, and logs the progress of a long scan.
+func (s *survey) progress(topic string, end, start client.Offsets) func() {
+	total, read, reported := end.Events()-progress.Min(end, start).Events(), 0, time.Now()
+	return func() {
+		if read++; time.Since(reported) >= scanReportPeriod {
+			reported = time.Now()
+			s.logger.Info("checking the release against the stored events", "topic", topic, "read", read, "total", total)
+		}
 	}
-	err := s.log.Replay(ctx, client.ReplayRequest{
-		From: retained.start, To: retained.end,
-		Visit: func(r client.Record) error {
-			if read++; !r.Marker && isDone(&r) {
-				return errScanDone
-			}
+}
+
+// scan visits a range of records, until visit returns an error or errScanDone.
+func (s *survey) scan(ctx context.Context, retained topicRange, report func(), visit func(*client.Record) error) error {
+	err := s.log.Replay(ctx, client.ReplayRequest{From: retained.start, To: retained.end, Visit: func(r client.Record) error {
+		if report(); r.Marker {
 			return nil
-		},
-		Progress: func(client.Progress) {
-			if time.Since(reported) >= scanReportPeriod {
-				reported = time.Now()
-				s.logger.Info("checking the release against the stored events", "topic", topic, "read", read, "total", total)
-			}
-		},
-	})
+		}
+		return visit(&r)
+	}})
 	if errors.Is(err, errScanDone) {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -24,6 +25,9 @@ type survey struct {
 	shared      bool         // each component has a subdirectory of data
 	// strict makes a missing permission an error. An instance goes on instead, and names it in its status.
 	strict bool
+	sample int // the number of partitions to read of each topic; 0 for all
+	// starts has the result of storedStarts for each definition, once compare has returned.
+	starts []map[reaction]time.Time
 }
 
 func definitionsOf(components []Component) (definitions []Definition) {
@@ -36,32 +40,37 @@ func definitionsOf(components []Component) (definitions []Definition) {
 // compare returns the findings of each component, without those that the stored events refute.
 func (s *survey) compare(ctx context.Context) (program deploy.Program, results []deploy.Findings, err error) {
 	program.Components = make([]deploy.Component, len(s.definitions))
-	logs := make([]*checkpoints.Log, len(s.definitions))
+	inspections := make([]inspection, len(s.definitions))
+	s.starts = nil
 	for i := range s.definitions {
-		logs[i] = checkpoints.NewLog()
-		if program.Components[i], err = s.component(ctx, &s.definitions[i], logs[i]); err != nil {
+		inspections[i] = inspection{survey: s, definition: s.definitions[i], shared: checkpoints.NewLog()}
+		if program.Components[i], err = inspections[i].component(ctx); err != nil {
 			return program, nil, err
 		}
+		s.starts = append(s.starts, inspections[i].definition.starts)
 	}
 	if s.shared && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
 		if program.Directories, err = s.entityDirectories(ctx); err != nil {
 			return program, nil, err
 		}
 	}
+	program.Outsiders = sync.OnceValue(func() (outsiders []deploy.Component) {
+		outsiders, err = s.outsiders(ctx)
+		return outsiders
+	})
 	results = deploy.Compare(program)
-	for i := range results {
-		if results[i], err = s.confirm(ctx, &s.definitions[i], logs[i], results[i]); err != nil {
-			return program, nil, err
-		}
+	for i := 0; i < len(results) && err == nil; i++ {
+		results[i], err = inspections[i].confirm(ctx, results[i])
 	}
-	return program, results, nil
+	return program, results, err
 }
 
-// component reads a component's checkpoint topic into shared, and returns its past.
-func (s *survey) component(ctx context.Context, d *Definition, shared *checkpoints.Log) (c deploy.Component, err error) {
-	c = deploy.Component{Release: d.describe(), Starts: map[deploy.Input]*time.Time{}}
+// component reads a component's checkpoint topic, and returns its past.
+func (n *inspection) component(ctx context.Context) (c deploy.Component, err error) {
+	s, d, shared := n.survey, &n.definition, n.shared
+	c = deploy.Component{Release: d.describe()}
 	for i := range s.definitions {
-		if other := &s.definitions[i]; other != d && other.Topic != "" {
+		if other := &s.definitions[i]; other.Name != d.Name && other.Topic != "" {
 			c.Release.Siblings = append(c.Release.Siblings, other.StoredName())
 		}
 	}
@@ -70,6 +79,7 @@ func (s *survey) component(ctx context.Context, d *Definition, shared *checkpoin
 	if s.excuse(err) != nil {
 		return c, err
 	}
+	n.resolveStarts(&c)
 	topic, _ := shared.Length("")
 	if c.Past = shared.Releases(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
@@ -85,50 +95,71 @@ func (s *survey) component(ctx context.Context, d *Definition, shared *checkpoin
 	if c.IsDeployed() {
 		return c, nil
 	}
-	for r, declared := range shared.Reactions() {
-		if declared.Added && !r.Foreign {
-			c.Starts[deploy.Input{Topic: r.Topic, Type: r.Type}] = declared.Start
-		}
-	}
 	for _, topic := range d.foldedTopics() {
 		retained, err := s.retained(ctx, topic)
 		if err != nil {
 			return c, err
 		}
-		c.Trimmed = c.Trimmed || retained.start.Events() > 0
+		if c.Trimmed = c.Trimmed || retained.start.Events() > 0; topic == d.Topic {
+			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
+		}
+	}
+	for partition := range n.partitions {
+		c.Unrecorded += shared.UnrecordedIn(partition)
 	}
 	if len(c.Release.Calls) > 0 {
 		c.Records = s.countRecords(ctx, d.Inputs)
 	}
-	if c.MayRepeatCalls() {
-		if c.Outsiders, err = s.outsiders(ctx); err != nil {
-			return c, err
-		}
-	}
 	return c, nil
 }
 
-// outsiders returns the latest release of each entity with reactions that the program does not have, as far as it
-// may read them. A program whose only entity was renamed has no other trace of its past.
-func (s *survey) outsiders(ctx context.Context) (releases []deploy.Description, err error) {
+// resolveStarts gives the definition and its description the stored starts. A StartAt that reads the clock thus makes no new release.
+func (n *inspection) resolveStarts(c *deploy.Component) {
+	stored := n.definition.storedStarts(n.shared)
+	for i := range c.Release.Reads {
+		read := &c.Release.Reads[i]
+		r := reaction{Topic: read.Topic, Type: read.Type}
+		wanted, isDeclared := n.definition.starts[r]
+		start, found := earliestStart(stored, r)
+		if isDeclared && found {
+			read.Start = new(start.UTC())
+		}
+		if isDeclared && wanted.After(start) {
+			c.KeptStarts = append(c.KeptStarts, read.Input)
+		}
+	}
+	n.definition.starts = stored
+}
+
+// outsiders implements deploy.Program.Outsiders.
+func (s *survey) outsiders(ctx context.Context) (components []deploy.Component, err error) {
 	ids, err := s.log.TopicIDs(ctx) // Without names, it lists all topics.
 	if err != nil {
 		return nil, s.excuse(err)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(ids)) {
-		name, hasRoutes := strings.CutSuffix(topic, "-input-routes")
-		if !hasRoutes || slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.routesTopic() == topic }) {
+		if !strings.HasSuffix(topic, "-checkpoints") || slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.checkpointTopic() == topic }) {
 			continue
 		}
 		shared := checkpoints.NewLog()
-		if _, err := s.readCheckpoints(ctx, (&Definition{Name: name}).checkpointTopic(), shared); err != nil && !client.IsDenied(err) {
+		if _, err := s.readCheckpoints(ctx, topic, shared); err != nil && !client.IsDenied(err) {
 			return nil, err
 		}
-		if past := shared.Releases(); len(past) > 0 {
-			releases = append(releases, past[len(past)-1])
+		past := shared.Releases()
+		if len(past) == 0 {
+			continue
 		}
+		c := deploy.Component{Release: past[len(past)-1], Past: past}
+		if c.Release.Topic != "" {
+			retained, err := s.retained(ctx, c.Release.Topic)
+			if err != nil && !client.IsDenied(err) {
+				return nil, err
+			}
+			c.IsEmpty = retained.isEmpty
+		}
+		components = append(components, c)
 	}
-	return releases, nil
+	return components, nil
 }
 
 func (s *survey) excuse(err error) error {
@@ -154,6 +185,7 @@ func (s *survey) readCheckpoints(ctx context.Context, topic string, into *checkp
 type topicRange struct {
 	id         string
 	start, end client.Offsets
+	isEmpty    bool // the topic exists, and has never had a record
 }
 
 func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err error) {
@@ -161,6 +193,7 @@ func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err 
 	if r.id = ids[topic]; r.id != "" {
 		if r.start, err = s.log.StartOffsets(ctx, topic); err == nil {
 			r.end, err = s.log.StableOffsets(ctx, topic)
+			r.isEmpty = err == nil && r.end.Events() == 0
 		}
 	}
 	return r, s.excuse(err)

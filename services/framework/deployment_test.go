@@ -151,8 +151,17 @@ func changedEffects() []change {
 		Call(c, "thank", func(s invoice) (int, bool) { return 0, s.Paid == 0 },
 			func(ctx context.Context, _ string, _ int) (int, error) { return 0, sleep(ctx, time.Second) }, func(*Decider, invoice, int) error { return nil })
 	}
+	charging := func(name string) func(*Entity[soldLot]) {
+		return func(c *Entity[soldLot]) {
+			Call(c, name, func(s soldLot) (int, bool) { return s.Price, true },
+				func(context.Context, string, int) (int, error) { return 0, nil }, func(*Decider, soldLot, int) error { return nil })
+		}
+	}
 	return []change{
 		{"add a call", auction{after: thank}, "the new call thank also applies to existing streams", ""},
+		{"add a call from now on", auction{after: func(c *Entity[invoice]) { thank(c); c.FromNowOn("thank") }}, "the calls or timers have changed\ntotals", ""},
+		{"move a call", auction{call: "-", sells: sellingAs("sold", charging("charge"))}, `!c.FromNowOn("charge")`, ""},
+		{"move and rename a call", auction{call: "-", sells: sellingAs("sold", charging("debit"))}, `!entity invoices has lost call charge`, ""},
 		{"remove a call", auction{call: "-"}, "pending ones are given up", ""},
 		{"replace a call, declared", auction{call: "-", after: func(c *Entity[invoice]) { thank(c); c.RetireCall("charge") }}, "rollback: works", ""},
 		{"rename a call", auction{call: "debit"}, `!c.RenameCall("charge", "debit")`, ""},
@@ -233,7 +242,20 @@ func TestPlan(t *testing.T) {
 				h.t.Errorf("%s: the plan lacks %q:\n%s", c.name, c.want, plan)
 			}
 		}
+		for want, release := range map[string]auction{
+			`type "sold" of topic lots lack Fee, which the release reads as zero`: {projects: projectingWith[saleWithFee]},
+			`the release parks stored events`:                                     {sells: selling("sold", func(int) sale { return sale{} }, func(sale) int { panic("bug") }, func(c *Entity[soldLot]) { c.SetStateVersion(2) })},
+		} {
+			if plan := h.plan(release); !strings.Contains(plan, want) || !strings.Contains(plan, fmt.Sprintf("(%d, as in stream", h.sold)) {
+				h.t.Errorf("the plan lacks %q for %d events:\n%s", want, h.sold, plan)
+			}
+		}
 		var out strings.Builder
+		sampled := newSharedCommandLine("auction", auction{projects: projectingWith[saleWithFee]}.components(h.charge))
+		sampled.Out, sampled.Err, sampled.sample = &out, &out, 5
+		if err := sampled.printPlan(h.t.Context(), h.log); err != nil || !strings.Contains(out.String(), "(at least ") {
+			h.t.Errorf("the plan of a sample is %s: %v", &out, err)
+		}
 		app := commandLine{Program: Program{Out: &out, Err: &out}, app: App{Plan: auction{call: "debit"}.components(h.charge)[1].Definition}}
 		if err := app.printPlan(h.t.Context(), h.log); err == nil || !strings.Contains(out.String(), "RenameCall") {
 			h.t.Errorf("the plan of an App is %s: %v", &out, err)

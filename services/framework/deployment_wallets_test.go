@@ -119,7 +119,52 @@ func TestWalletsStartAReactionInThePast(t *testing.T) {
 		i.stop()
 		b.run(from(start), i.disk)
 		b.expect("10 1", "a")
-		b.expectFailure(b.up(from(time.Time{})), "already started")
+	})
+}
+
+func TestWalletsKeepTheFirstStartOfAReaction(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.send("a", "move", 99)
+		for _, n := range []int{1, 2, 3} {
+			time.Sleep(time.Second)
+			c := b.wallets()
+			c.StartAt("in", "move", time.Now())
+			b.up(c).stop()
+			b.send("a", "move", n)
+		}
+		b.expect("1 2", "a")
+	})
+}
+
+// The stream has passed the skipped inputs, and has refused a later one that it would now accept.
+func TestWalletsMoveTheStartOfAReactionBack(t *testing.T) {
+	withBank(t, func(b *bank) {
+		from := func(starts ...time.Time) framework.Component {
+			c := b.wallets()
+			framework.On(c, "in", "bonus", nil, b.move)
+			for _, start := range starts {
+				c.StartAt("in", "bonus", start)
+			}
+			return c
+		}
+		b.send("a", "bonus", 10)
+		time.Sleep(time.Second)
+		between := time.Now()
+		b.send("a", "bonus", 20)
+		b.up(b.wallets()).stop()
+		b.up(from())
+		b.send("a", "bonus", -5, 1)
+		b.expect("1", "a")
+		b.up(from(between))
+		for _, i := range b.started[:len(b.started)-1] {
+			i.stop()
+		}
+		b.expect("1 20", "a")
+		b.started[len(b.started)-1].stop()
+		b.up(from(time.Time{})).stop()
+		b.up(from())
+		b.send("a", "bonus", 2)
+		b.expect("1 20 10 2", "a")
 	})
 }
 
@@ -130,8 +175,15 @@ func TestWalletsWarnOfAMemberThatTheirInputsLack(t *testing.T) {
 		framework.Project(view, "in", "sweep", nil, func(*int, struct{ N, Added int }) {})
 		b.send("a", "move", 1, 2)
 		b.send("a", "sweep", 1)
-		if logged := b.up(view).logged.String(); strings.Count(logged, "member=") != 1 || !strings.Contains(logged, "member=Cents") {
+		i := b.up(view)
+		if logged := i.logged.String(); strings.Count(logged, "member=") != 1 || !strings.Contains(logged, "member=Cents") {
 			t.Errorf("logged %s", logged)
+		}
+		withoutN := b.event("a", "sweep", 1)
+		withoutN.Value = []byte(`{"Added":1}`)
+		b.produce(withoutN)
+		if time.Sleep(time.Second); !strings.Contains(i.logged.String(), "member=N") {
+			t.Errorf("after the writer has given up a member, logged %s", i.logged.String())
 		}
 	})
 }

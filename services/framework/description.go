@@ -19,7 +19,7 @@ func describeRead[E any](topic, eventType string) deploy.Read {
 	return deploy.Read{Input: deploy.Input{Topic: topic, Type: eventType}, Event: describeEvent[E]()}
 }
 
-// describe returns the description of the release, without its siblings.
+// describe returns the description of the release, without its siblings and the starts of its reactions.
 func (d *Definition) describe() deploy.Description {
 	release := d.declared
 	release.Name, release.Topic, release.Version, release.Rows = d.StoredName(), d.Topic, d.StateVersion, d.shape
@@ -31,9 +31,6 @@ func (d *Definition) describe() deploy.Description {
 	})
 	for i := range release.Reads {
 		r := &release.Reads[i]
-		if start, found := d.starts[reaction{Topic: r.Topic, Type: r.Type}]; found {
-			r.Start = new(start.UTC())
-		}
 		if trusted := d.trusted[r.Topic]; trusted != nil {
 			r.Writer = trusted.writer
 		}
@@ -68,5 +65,8 @@ func (c *Entity[S]) describe() deploy.Description {
 			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
 		}
 	}
-	return deploy.Description{Events: c.events, Calls: effects[deploy.Call], Timers: effects[deploy.Timer], Reads: c.reads, Retired: c.retired}
+	return deploy.Description{
+		Events: c.events, Calls: effects[deploy.Call], Timers: effects[deploy.Timer], Reads: c.reads, Retired: c.retired,
+		FromNow: c.effectNames(c.fromNow), Repeats: c.effectNames(c.repeats),
+	}
 }

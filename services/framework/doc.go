@@ -59,9 +59,10 @@
 // without a server. An entity's state is one row per stream, read and written with each event, so
 // keep it small and put what grows into [Rows]. [Main] and [App] make a service a program.
 //
-// Each start compares the declarations with those of earlier releases. It fails if the release would
-// repeat an effect or misread stored events, and names the line that declares the intent, such as
-// [Entity.RenamedFrom] or [Entity.RenameCall].
+// Events record the keys and outcomes of their stream's calls and timers, and every later fold keeps them.
+// A changed release is checked against the earlier ones and the stored events. It exits if it would
+// repeat an effect or misread events, and names the line that declares the intent, such as
+// [Entity.RenamedFrom] or [Entity.FromNowOn].
 //
 // Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
 // the state. [Decider.Open], calls and the routes of [Main] decrypt them.

@@ -22,6 +22,7 @@ const (
 // A worker makes the pending calls of one effect.
 type worker struct {
 	*env
+	shared *sharedLog
 	term   *atomic.Pointer[term]
 	queues *streamQueues
 
@@ -42,12 +43,16 @@ type worker struct {
 
 	others      map[string]bool // streams with a call of another instance; used by run's goroutine only
 	othersCalls atomic.Bool     // others is not empty
+
+	unrecorded      map[string]bool // owned streams whose call no event records; used by run's goroutine only
+	unrecordedCalls atomic.Int64    // the size of unrecorded
+	isWaiting       bool            // those calls wait for the end of a rollout; used by run's goroutine only
 }
 
-func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
+func newWorker(e *env, shared *sharedLog, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
 	effect = effect.withDefaults()
 	return &worker{
-		env: e, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
+		env: e, shared: shared, term: current, queues: queues, effect: effect, unrecorded: map[string]bool{}, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
 		limiter: newRateLimiter(effect.Rate, effect.Concurrency, e.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
 	}
@@ -69,6 +74,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.startCalls(ctx)
 		w.othersCalls.Store(len(w.others) > 0)
+		w.unrecordedCalls.Store(int64(len(w.unrecorded)))
 		select {
 		case <-ctx.Done():
 			return
@@ -112,7 +118,7 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 		w.fail(err)
 		return false
 	}
-	if !w.isToCall(stream, pending) {
+	if !w.isToCall(tx, stream, pending) {
 		w.backlog.set(stream, false, time.Time{})
 		w.wake.raise()
 		return true

@@ -32,6 +32,8 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	} else {
 		if r.Topic != c.definition.Topic {
 			unwrapOf(c.decoders[r.Topic].Writer, r)
+		} else if effects, found := r.Header("ce_" + journalAttribute); found {
+			e.Effects = string(effects)
 		}
 		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
 	}
@@ -73,7 +75,7 @@ func Encode(e *event.StoredEvent) (client.Event, error) {
 	}
 	wire := client.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time,
-		Extensions: append(make([]client.Attribute, 0, 5), // with room for the trace, the origin and the watermarks
+		Extensions: append(make([]client.Attribute, 0, 6), // with room for the trace, the origin, the effects and the watermarks
 			client.Attribute{Name: correlationAttribute, Value: e.Correlation}, client.Attribute{Name: causationAttribute, Value: e.Causation}),
 		Data: data,
 		// The subject and the causes come from inputs, which may contain any characters. Rejecting

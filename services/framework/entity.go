@@ -51,6 +51,8 @@ type Entity[S any] struct {
 	reads       []deploy.Read
 	firstNames  firstNames
 	retired     []deploy.Item
+	fromNow     []string // from FromNowOn
+	repeats     []string // from AllowRepeat
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -58,6 +60,8 @@ type entityRow[S any] struct {
 	State  S                     `json:"state"`
 	Timers map[string]timerState `json:"timers,omitempty"`
 	Calls  map[string]callState  `json:"calls,omitempty"`
+	// Unclaimed is empty unless a release with another fold has written events of the stream.
+	Unclaimed map[string]unclaimed `json:"unclaimed,omitempty"`
 }
 
 // A handler is the decision on one input, with the input's data bound. It travels as the value of
@@ -91,9 +95,10 @@ func (c *Entity[S]) SetTopic(name string, partitions int32) {
 	c.topic, c.hasOwnTopic = client.EventStoreTopic(name, partitions), true
 }
 
-// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold, and
-// each instance folds its state again at its next start. A change to the type of the state, of Rows
-// or of an event, or a new timer or call, has that effect by itself.
+// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold or of a
+// condition, and each instance folds its state again at its next start. A change to the type of the state,
+// of Rows or of an event, or a new timer or call, has that effect by itself. Calls keep the keys and
+// outcomes that their events record, and timers that have fired stay so.
 func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no
@@ -158,17 +163,21 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 	if path, lost := firstLoss(reflect.ValueOf(value), reflect.ValueOf(e.(named).value)); lost {
 		return nil, fmt.Errorf("%T%s would not read back from its JSON as written: give it a JSON name of its own, and a type that keeps the value", value, path)
 	}
-	return encoded{e.(named), data}, nil
+	return &encoded{named: e.(named), data: data}, nil
 }
 
 // Definition implements Component.
 func (c *Entity[S]) Definition() Definition {
+	shape := slices.Clone(c.shape)
+	for _, effect := range c.effectNames(c.fromNow) {
+		shape = append(shape, "from-now "+effect)
+	}
 	d := Definition{
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
 		StateVersion: c.version, Partitioned: []string{c.topic.Name}, divided: c.divided,
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
-		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), starts: c.starts, rules: c.rules,
+		Fold:     c.foldFor(nil), foldFor: c.foldFor, Stream: targetOf, Erase: c.erase,
+		shape: strings.Join(slices.Sorted(slices.Values(shape)), "\n"), starts: c.starts, rules: c.rules,
 		declared: c.describe(), eventDecoders: c.decoders, firstNames: c.firstNames,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
@@ -213,20 +222,37 @@ func (c *Entity[S]) Get(tx *state.Tx, stream string) (S, bool) {
 // State implements Component.
 func (c *Entity[S]) State(tx *state.Tx, stream string) (any, bool) { return c.Get(tx, stream) }
 
-func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) (err error) {
+// foldFor returns the entity's fold. It calls observe, which may be nil, for each event and each call or timer.
+func (c *Entity[S]) foldFor(observe func(effect string, own, next occurrence)) func(*state.Tx, event.StoredEvent) error {
+	fromNow := c.effectNames(c.fromNow)
+	return func(tx *state.Tx, e event.StoredEvent) error {
+		return c.fold(&journal{tx: tx, stream: e.Stream, text: e.Effects, fromNow: fromNow, observe: observe}, &e)
+	}
+}
+
+func (c *Entity[S]) fold(j *journal, e *event.StoredEvent) (err error) {
 	data := e.Data
 	switch d := data.(type) {
-	case encoded:
-		data = d.named
+	case *encoded:
+		data, j.draft = d.named, &d.journal
 	case unread:
 		if data, err = c.decoders[e.Type](e.Value); err != nil {
 			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)
 		}
 	}
-	c.rows.Update(tx, func(row *entityRow[S], _ bool) {
-		c.folds[e.Type](Folder{tx, e.Stream}, &row.State, data.(named).value)
-		c.foldTimers(tx, row, &e)
-		err = c.foldCalls(tx, row, &e)
+	c.rows.Update(j.tx, func(row *entityRow[S], _ bool) {
+		if j.unclaimed = row.Unclaimed; strings.Contains(j.text, ",ended") {
+			c.keepEndedCalls(j, row)
+			c.keepEndedTimers(j, row)
+		}
+		c.folds[e.Type](Folder{j.tx, e.Stream}, &row.State, data.(named).value)
+		for i := 0; i < len(c.calls) && err == nil; i++ {
+			err = c.foldCall(j, row, e, &c.calls[i])
+		}
+		for i := range c.timers {
+			c.foldTimer(j, row, e, &c.timers[i])
+		}
+		row.Unclaimed = j.unclaimed
 	}, e.Stream)
 	return err
 }
@@ -243,7 +269,7 @@ func (c *Entity[S]) erase(tx *state.Tx, _, stream string) {
 	for _, name := range c.tables {
 		rowsTable[struct{}](name).DeleteAll(tx, stream)
 	}
-	commandResults.DeleteAll(tx, stream)
+	commandResults.DeleteAll(tx, stream) // That includes the rows of unrecorded.
 	c.rows.Delete(tx, stream)
 }
 

@@ -20,7 +20,11 @@ func (in *Input) reaction() reaction {
 	if in.Foreign {
 		return reaction{Topic: in.Topic, Foreign: true}
 	}
-	return reaction{Topic: in.Topic, Type: in.Type}
+	r := reaction{Topic: in.Topic, Type: in.Type}
+	if !in.before.IsZero() {
+		return r.Before(in.before)
+	}
+	return r
 }
 
 // reactions returns all reactions in a fixed order. A plain Definition may react to all that it decodes.
@@ -34,7 +38,14 @@ func (d *Definition) reactions() (all []reaction) {
 			types, foreign = maps.Keys(d.sources[topic]), false
 		}
 		for _, name := range slices.Sorted(types) {
-			all = append(all, reaction{Topic: topic, Type: name})
+			r := reaction{Topic: topic, Type: name}
+			all = append(all, r)
+			for start, found := d.starts[r]; found; {
+				earlier := r.Before(start)
+				if start, found = d.starts[earlier]; found {
+					all = append(all, earlier)
+				}
+			}
 		}
 		if foreign {
 			all = append(all, reaction{Topic: topic, Foreign: true})
@@ -65,7 +76,7 @@ func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason str
 	if in.record = r; topicID != "" {
 		in.partition = shortHash(topicID, 8) + "." + strconv.Itoa(int(r.Partition))
 	}
-	if start, set := c.definition.starts[in.reaction()]; set && r.Time.Before(start) {
+	if !c.definition.assignStart(&in, r.Time) {
 		in.Data, err = unread(in.Type), nil
 	}
 	return in, parkReason(&in.StoredEvent, err)

@@ -77,7 +77,7 @@ func (ir *inputRouter) open(ctx context.Context, identity string) (err error) {
 		Reactions: map[string]routing.Reaction{},
 	}
 	for r, name := range ir.core.names {
-		config.Reactions[name] = routing.Reaction{Topic: r.Topic, Rule: d.rules[r]}
+		config.Reactions[name] = routing.Reaction{Topic: r.Topic, Rule: d.rules[r.Declared()]}
 	}
 	if !d.hasRoutes() {
 		return nil

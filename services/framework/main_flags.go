@@ -36,6 +36,7 @@ type options struct {
 	confirmed        bool
 	waitOnly         bool
 	skipStreamCheck  bool
+	sample           uint
 
 	component string
 	install   bool
@@ -69,7 +70,7 @@ func (c *commandLine) subcommands() []subcommand {
 		return all[:1]
 	}
 	if c.components != nil || c.app.Plan != nil {
-		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092", c.brokerFlags, c.plan})
+		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092 --sample 1", c.serveFlags, c.plan})
 	}
 	if c.components != nil { // An App names its topics only when it serves.
 		all = append(all, subcommand{"reset", "Delete the program's events and state, to start over on a developer's machine", "--yes", c.resetFlags, c.reset})
@@ -112,10 +113,10 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 		chosen.flags(flags)
 	}
 	var check func() error
-	if index == 0 && c.app.Flags != nil {
-		check = c.app.Flags(flags)
-	}
-	if index == 0 {
+	if index == 0 || chosen.name == "plan" { // A pipeline gives both the same flags.
+		if c.app.Flags != nil {
+			check = c.app.Flags(flags)
+		}
 		c.yieldingFlags(flags)
 	}
 	switch err := c.parseFlags(flags, args[words:]); {
@@ -130,7 +131,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	if err := c.checkFlags(flags); err != nil {
 		return err
 	}
-	if check != nil {
+	if check != nil && index == 0 {
 		if err := check(); err != nil {
 			return usageError{err}
 		}
@@ -182,6 +183,9 @@ func (c *commandLine) yieldingFlags(flags *flag.FlagSet) {
 	}
 	if c.logFormat = "text"; flags.Lookup("log-format") == nil {
 		flags.StringVar(&c.logFormat, "log-format", c.logFormat, "`format` of the log: text or json")
+	}
+	if flags.Name() == "plan" && flags.Lookup("sample") == nil {
+		flags.UintVar(&c.sample, "sample", 0, "read only this `number` of partitions of each topic, or all with 0")
 	}
 }
 

@@ -1,13 +1,15 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
@@ -24,7 +26,11 @@ func (c *commandLine) plan(ctx context.Context) error {
 }
 
 func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
-	s := survey{log: log, logger: slog.New(slog.NewTextHandler(c.Err, nil)), definitions: definitionsOf(c.components), strict: true}
+	logger, err := commandline.NewLogger(c.Err, c.logLevel.String(), cmp.Or(c.logFormat, "text"))
+	if err != nil {
+		return usageError{err}
+	}
+	s := survey{log: log, logger: logger, definitions: definitionsOf(c.components), strict: true, sample: int(c.sample)}
 	if c.app.Plan != nil {
 		s.definitions = []Definition{c.app.Plan()}
 	}
@@ -43,35 +49,51 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 		}
 		for _, f := range findings {
 			if f.Verdict == deploy.Rejected {
-				fmt.Fprintf(c.Out, "  %s:\n    %s\n", f.Text, f.Remedy)
+				fmt.Fprintf(c.Out, "  %s:\n    %s\n", f.Summary(), f.Remedy)
 			} else if findings.Verdict() != deploy.Rejected {
-				fmt.Fprintf(c.Out, "  %s\n", f.Text)
+				fmt.Fprintf(c.Out, "  %s\n", f.Summary())
 			}
 		}
+	}
+	if s.sample > 0 {
+		fmt.Fprintln(c.Out, "this plan has read only a sample, so the start may find more")
 	}
 	if worst == deploy.Rejected {
 		return errors.New("this release would not start; change it as the plan says")
 	}
-	c.printRollback(program)
+	c.printRollback(program, results)
 	return nil
 }
 
-func (c *commandLine) printRollback(program deploy.Program) {
-	var hasPast, isRejected bool
+// rollbackLimit returns when a finding of the previous release will hold.
+func rollbackLimit(f deploy.Finding) string {
+	switch p := f.If; {
+	case p.Effect != "":
+		return "the previous release cannot start once it would make past calls again, such as " + p.Effect
+	case p.Unreadable:
+		return fmt.Sprintf("the previous release cannot start once an event of type %s does not fit its Go type", p.Type)
+	default:
+		return fmt.Sprintf("the previous release cannot start once a new event of type %s is stored", p.Type)
+	}
+}
+
+func (c *commandLine) printRollback(program deploy.Program, planned []deploy.Findings) {
+	var isRejected bool
 	var reasons strings.Builder
-	for _, component := range program.Components {
-		findings, found := deploy.Rollback(component)
-		hasPast = hasPast || found
-		for _, f := range findings {
-			switch {
-			case f.If == nil:
-				isRejected = true
-			case f.If.Unreadable:
-				f.Text = fmt.Sprintf("the previous release cannot start once an event of type %s does not fit its Go type", f.If.Type)
-			default:
-				f.Text = fmt.Sprintf("the previous release cannot start once a new event of type %s is stored", f.If.Type)
+	results, hasPast := deploy.Rollback(program)
+	for i, component := range program.Components {
+		var lines []string
+		for _, f := range results[i] {
+			if isRejected = isRejected || f.If == nil; f.If != nil {
+				f.Text = rollbackLimit(f)
 			}
-			fmt.Fprintf(&reasons, "  %s: %s\n", component.Release.Label(), f.Text)
+			lines = append(lines, f.Text)
+		}
+		if planned[i].StartsKnownCalls() {
+			lines = append(lines, "first wait for the calls that start for past events, because no event records their keys")
+		}
+		for _, line := range slices.Compact(lines) {
+			fmt.Fprintf(&reasons, "  %s: %s\n", component.Release.Label(), line)
 		}
 	}
 	switch {

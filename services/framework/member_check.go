@@ -7,54 +7,71 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 )
 
-// A memberCheck compares the first record of each type that a reader gets with its Go type. A
-// misspelled or renamed member would be read as zero. That is only worth a warning, because another
+// memberCheckPeriod is the least time between the records of one type that are checked.
+const memberCheckPeriod = 100 * time.Millisecond
+
+// A memberCheck compares samples of the records that a reader gets with their Go types. A member that is misspelled,
+// or that the writer has given up, would be read as zero. That is only worth a warning, because another
 // writer's records may lack any member.
-type memberCheck map[reaction]bool // the types without a record so far
+type memberCheck map[reaction]*memberSample
+
+// A memberSample describes the last record of a type that was checked.
+type memberSample struct {
+	at              time.Time // zero before the first one
+	missing, warned []string
+}
 
 func (d *Definition) newMemberCheck() memberCheck {
-	unseen := memberCheck{}
+	samples := memberCheck{}
 	for _, topic := range slices.Concat(d.Folds, d.Inputs) {
 		types := d.sources[topic]
 		if t := d.trusted[topic]; t != nil {
 			types = t.reactions
 		}
 		for name := range types {
-			unseen[reaction{Topic: topic, Type: name}] = true
+			samples[reaction{Topic: topic, Type: name}] = &memberSample{}
 		}
 	}
-	return unseen
+	return samples
 }
 
-func (unseen memberCheck) run(s *env, records []client.Record) {
-	for i := 0; i < len(records) && len(unseen) > 0; i++ {
+func (samples memberCheck) run(s *env, records []client.Record) {
+	for i := 0; i < len(records) && len(samples) > 0; i++ {
 		eventType, _ := records[i].Header(event.HeaderType)
-		if records[i].Marker || !unseen[reaction{Topic: records[i].Topic, Type: string(eventType)}] {
+		last := samples[reaction{Topic: records[i].Topic, Type: string(eventType)}]
+		if last == nil || records[i].Marker || records[i].Time.Sub(last.at) < memberCheckPeriod {
 			continue
 		}
 		r := records[i]
-		delete(unseen, reaction{Topic: r.Topic, Type: string(eventType)})
 		e, _ := s.core.decode(&r) // A record with an error is parked.
-		if data, ok := e.Data.(routed); ok && data.declared != nil {
-			if name := replacedMember(data.declared, r.Value); name != "" {
-				s.logger.Warn("an event lacks a member of its Go type and has others, so the member is zero: check its JSON name",
+		data, ok := e.Data.(routed)
+		if !ok || data.declared == nil {
+			continue
+		}
+		missing, hasOthers := missingMembers(data.declared, r.Value)
+		for _, name := range missing {
+			if isFirst := last.at.IsZero(); (hasOthers || !isFirst) && !slices.Contains(last.missing, name) && !slices.Contains(last.warned, name) {
+				last.warned = append(last.warned, name)
+				s.logger.Warn("an event lacks a member of its Go type, so the member is zero: check its JSON name and its writer, or tag it with omitempty",
 					"service", s.definition.Name, "topic", r.Topic, "type", e.Type, "member", name)
 			}
 		}
+		last.at, last.missing = r.Time, missing
 	}
 }
 
-// replacedMember returns a required member of a type that an object lacks, if the object also has
+// missingMembers returns the required members of a type that an object lacks, and whether the object has
 // one that the type lacks.
-func replacedMember(t reflect.Type, object []byte) (missing string) {
+func missingMembers(t reflect.Type, object []byte) (missing []string, hasOthers bool) {
 	var members map[string]json.RawMessage
-	if t.Kind() != reflect.Struct || json.Unmarshal(object, &members) != nil {
-		return ""
+	if t.Kind() != reflect.Struct || hasOwnJSON(t) || json.Unmarshal(object, &members) != nil {
+		return nil, false
 	}
 	for _, field := range reflect.VisibleFields(t) {
 		name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -65,11 +82,8 @@ func replacedMember(t reflect.Type, object []byte) (missing string) {
 		before := len(members)
 		maps.DeleteFunc(members, func(member string, _ json.RawMessage) bool { return strings.EqualFold(member, name) })
 		if len(members) == before && !strings.Contains(options, "omit") && field.Type.Kind() != reflect.Pointer {
-			missing = cmp.Or(missing, name)
+			missing = append(missing, name)
 		}
 	}
-	if len(members) == 0 {
-		return ""
-	}
-	return missing
+	return missing, len(members) > 0
 }

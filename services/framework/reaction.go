@@ -70,21 +70,6 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 	}
 }
 
-// StartAt makes a reaction get the records whose timestamps are at or after a fixed time, even if
-// the service has already read past them. The zero time selects all records.
-//
-// Without it, a reaction to a new topic starts at the oldest retained record. One to a topic that the
-// service already reads starts where the service is when the first instance with the reaction starts.
-func (c *Entity[S]) StartAt(topic, eventType string, start time.Time) {
-	if c.sources[topic][eventType] == nil {
-		mistake("StartAt comes after the On for type %q of topic %s", eventType, topic)
-	}
-	if start != start.Round(0) { // Only a reading of the clock has a monotonic part.
-		mistake("StartAt needs a fixed time: with time.Now, each start would skip the events that wait for it")
-	}
-	c.starts[reaction{Topic: topic, Type: eventType}] = start
-}
-
 // Unordered says that the events of an input topic may be decided on in any order. A parked event
 // then delays no other, not even one with the same key.
 func (c *Entity[S]) Unordered(topic string) { c.unordered = append(c.unordered, topic) }

@@ -41,7 +41,7 @@ func TestEventsReadBackAsWritten(t *testing.T) {
 			if stored, err := c.storedEvent(t.Context(), keys, "a", e); err != nil {
 				got = err.Error()
 			} else {
-				got = string(stored.(encoded).data)
+				got = string(stored.(*encoded).data)
 			}
 			if !strings.Contains(got, want) {
 				t.Errorf("got %s, want %s", got, want)

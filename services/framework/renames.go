@@ -34,7 +34,8 @@ func (m *ReadModel[S]) RenamedFrom(first string) {
 // StoredName returns the service's name in the log and on disk. It differs from Name after RenamedFrom.
 func (d *Definition) StoredName() string { return cmp.Or(d.firstName, d.Name) }
 
-// UnrelatedTo says that a new entity is not another name for one that has left its program, or that has the same declarations.
+// UnrelatedTo says that the entity neither continues another component nor takes over its calls, or that
+// a component which reads a retired member no longer runs.
 func (c *Entity[S]) UnrelatedTo(entity string) {
 	c.retired = append(c.retired, deploy.Item{Kind: deploy.Entity, Name: entity})
 }
@@ -45,6 +46,11 @@ type firstNames map[deploy.Item]string
 // of returns the name that keys and causes derive from.
 func (f firstNames) of(kind deploy.Kind, name string) string {
 	return cmp.Or(f[deploy.Item{Kind: kind, Name: name}], name)
+}
+
+// effect returns the name of a call or a timer in the attribute "effects".
+func (f firstNames) effect(kind deploy.Kind, name string) string {
+	return kind.Effect(f.of(kind, name))
 }
 
 func (f firstNames) add(kind deploy.Kind, first, name string) {

@@ -168,7 +168,9 @@ func (s *Service) runSession(outer context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", s.definition.Name, err)
 	}
-	core := NewCore(s.definition, database)
+	definition := s.definition
+	definition.starts = s.release.starts
+	core := NewCore(definition, database)
 	if err := core.Recover(); err != nil {
 		return errors.Join(err, database.Close())
 	}

@@ -55,8 +55,8 @@ func timerCause(stream, name, setBy string) state.Cause {
 // growing delay of up to 30 s, for as long as the timer stays set.
 //
 // A timer waits until the entity has caught up with the topics of On, and fires late after an
-// outage, so commands must check deadlines with Decider.Now. A new timer applies to all streams. A
-// changed due function applies to a stream from its next event on, or after SetStateVersion.
+// outage, so commands must check deadlines with Decider.Now. A new timer applies to all streams, unless
+// you add Entity.FromNowOn. A changed due function applies to a stream from its next event on, or after SetStateVersion.
 func Timer[S any](c *Entity[S], name string, due func(s S) (time.Time, bool), handle func(d *Decider, s S) error) {
 	c.addTimer(timer[S]{schedule{name, 0}, func(s S, _ time.Time) (time.Time, bool) { return due(s) }, handle})
 }
@@ -75,38 +75,63 @@ func (c *Entity[S]) addTimer(t timer[S]) {
 	c.timers, c.shape = append(c.timers, t), append(c.shape, "timer "+t.name)
 }
 
-// foldTimers updates the timers of a stream whose state e has just changed.
-func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) {
-	for _, t := range c.timers {
-		current, known := row.Timers[t.name]
-		if !known {
-			current.At = e.Time
+// dueText returns the value of unclaimed.Request. A Timeout has no time of its own.
+func (t *timer[S]) dueText(s S) string {
+	if at, _ := t.at(s, time.Time{}); !at.IsZero() {
+		return timeKey(at)
+	}
+	return ""
+}
+
+func (c *Entity[S]) keepEndedTimers(j *journal, row *entityRow[S]) {
+	for i := range c.timers {
+		t := &c.timers[i]
+		if _, known := row.Timers[t.name]; !known {
+			j.step(c.firstNames.effect(deploy.Timer, t.name)).keepEnded(func() string { return t.dueText(row.State) })
 		}
-		at, set := t.at(row.State, current.At)
-		set = set && !at.IsZero()
-		if known && set && at.Equal(current.At) {
-			if !current.Fired && e.Causation == current.Cause {
-				if _, current.Fired = tx.Cause(timerCause(e.Stream, c.firstNames.of(deploy.Timer, t.name), current.Cause)); current.Fired {
-					timerRows.Delete(tx, t.name, timeKey(at), e.Stream)
-					row.Timers[t.name] = current
-				}
-			}
-			continue
+	}
+}
+
+// foldTimer updates a timer of a stream whose state e has just changed.
+func (c *Entity[S]) foldTimer(j *journal, row *entityRow[S], e *event.StoredEvent, t *timer[S]) {
+	step := j.step(c.firstNames.effect(deploy.Timer, t.name))
+	step.staysDone = true
+	isFiring := func(setBy string) (found bool) {
+		if e.Causation == setBy {
+			_, found = j.tx.Cause(timerCause(e.Stream, c.firstNames.of(deploy.Timer, t.name), setBy))
 		}
-		if known {
-			timerRows.Delete(tx, t.name, timeKey(current.At), e.Stream)
-			row.Timers = deleteKey(row.Timers, t.name)
-		}
-		if !set {
-			continue
-		}
-		if row.Timers == nil {
-			row.Timers = map[string]timerState{}
-		}
-		current = timerState{At: at.UTC(), Cause: e.ID}
-		row.Timers[t.name] = current
+		return found
+	}
+	before, known := row.Timers[t.name]
+	if !known {
+		before.At = e.Time
+	}
+	own := step.resume(occurrence{before.Cause, known && (before.Fired || isFiring(before.Cause))})
+	at, set := t.at(row.State, before.At)
+	next, stays := own, known && at.Equal(before.At)
+	if set = set && !at.IsZero(); !set {
+		next = occurrence{}
+	} else if !stays {
+		next = occurrence{key: e.ID}
+	}
+	if next = step.settle(own, next, isFiring, func() string { return t.dueText(row.State) }); stays && next == (occurrence{before.Cause, before.Fired}) {
+		return
+	}
+
+	if known && !before.Fired {
+		timerRows.Delete(j.tx, t.name, timeKey(before.At), e.Stream)
+	}
+	if !set {
+		row.Timers = deleteKey(row.Timers, t.name)
+		return
+	}
+	if row.Timers == nil {
+		row.Timers = map[string]timerState{}
+	}
+	current := timerState{At: at.UTC(), Cause: next.key, Fired: next.done}
+	if row.Timers[t.name] = current; !next.done {
 		current.Correlation, current.TraceParent = e.Correlation, e.TraceParent
-		timerRows.Put(tx, current, t.name, timeKey(at), e.Stream)
+		timerRows.Put(j.tx, current, t.name, timeKey(at), e.Stream)
 	}
 }
 

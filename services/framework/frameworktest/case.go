@@ -62,7 +62,7 @@ func (c *Case) At(now time.Time) *Case {
 }
 
 // Given puts events into a stream of the entity, without a decision. Give a read model its events
-// with WhenEvent.
+// with WhenEvent. To FromNowOn, these events are the past.
 func (c *Case) Given(stream string, events ...any) *Case {
 	c.t.Helper()
 	var drafts []client.Event

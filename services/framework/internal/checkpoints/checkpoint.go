@@ -3,6 +3,8 @@ package checkpoints
 import (
 	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -96,6 +98,20 @@ func (r Reaction) String() string {
 		return r.Topic + " foreign"
 	}
 	return r.Topic + " " + strconv.Quote(r.Type)
+}
+
+// Before returns the reaction that gets r's inputs before a start.
+func (r Reaction) Before(start time.Time) Reaction {
+	r.Type = r.Declared().Type + beforeMark + start.UTC().Format(time.RFC3339Nano)
+	return r
+}
+
+const beforeMark = "\nbefore "
+
+// Declared undoes Before.
+func (r Reaction) Declared() Reaction {
+	r.Type, _, _ = strings.Cut(r.Type, beforeMark)
+	return r
 }
 
 // A Track is a series of checkpoints for one partition of the service's topic. Each added reaction

@@ -3,6 +3,8 @@ package checkpoints
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -22,6 +24,9 @@ type Entry struct {
 	Routes     *Routes             `json:"routes,omitempty"`
 	Rollout    *Rollout            `json:"rollout,omitempty"`
 	Length     *TopicLength        `json:"length,omitempty"`
+	Running    *Fold               `json:"running,omitempty"`
+	// Unrecorded counts the pending calls that no event records. Only the sum over all partitions has a meaning.
+	Unrecorded *int64 `json:"unrecorded,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
 }
@@ -48,6 +53,19 @@ type DeclaredReaction struct {
 	// so it has checkpoints of its own.
 	Added bool       `json:"added,omitempty"`
 	Start *time.Time `json:"start,omitempty"` // from StartAt
+	// Time is that of the record.
+	Time time.Time `json:"-"`
+}
+
+// A Fold stands for the releases that derive the same calls from the same events.
+type Fold struct {
+	ID    string   `json:"id"`
+	Calls []string `json:"calls"`
+}
+
+// FoldOf returns the fold of a release.
+func FoldOf(release deploy.Description) Fold {
+	return Fold{release.FoldID(), slices.Sorted(maps.Keys(release.Calls))}
 }
 
 // A DeclaredEvent has the members of an event type. Only version 0.4 writes it, in place of a release.
@@ -101,6 +119,10 @@ func (e Entry) key() []byte {
 		return []byte("length")
 	case e.Rollout != nil:
 		return []byte("rollout")
+	case e.Running != nil:
+		return []byte("running/" + e.Running.ID)
+	case e.Unrecorded != nil:
+		return fmt.Appendf(nil, "unrecorded/%d", e.Partition)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }

@@ -29,8 +29,15 @@ type Log struct {
 	reactions   map[Reaction]DeclaredReaction
 	events      map[string]deploy.Members
 	releases    []deploy.Description
-	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
-	length      TopicLength      // the newest one
+	lengths     map[string]int64       // the highest Events, by the id of each topic that a checkpoint names
+	length      TopicLength            // the newest one
+	running     map[string]runningFold // by id
+	unrecorded  map[int32]int64
+}
+
+type runningFold struct {
+	calls []string
+	seen  time.Time // when its last release or announcement was read
 }
 
 // NewLog returns an empty log.
@@ -38,6 +45,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
+		running: map[string]runningFold{}, unrecorded: map[int32]int64{},
 	}
 }
 
@@ -62,6 +70,7 @@ func (l *Log) Apply(r *client.Record) {
 		l.checkpoints[Track{entry.Partition, added.Reaction}] = added.Checkpoint
 	}
 	if entry.Reaction != nil {
+		entry.Reaction.Time = r.Time
 		l.reactions[entry.Reaction.Reaction] = *entry.Reaction
 	}
 	if entry.Event != nil {
@@ -70,6 +79,13 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
+		entry.Running = new(FoldOf(*entry.Release))
+	}
+	if entry.Running != nil {
+		l.running[entry.Running.ID] = runningFold{entry.Running.Calls, time.Now()}
+	}
+	if entry.Unrecorded != nil {
+		l.unrecorded[entry.Partition] = *entry.Unrecorded
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
@@ -102,6 +118,26 @@ func (l *Log) Releases() []deploy.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.releases)
+}
+
+// HasRival reports whether a record of another fold with a call was read within a time. That is so for all
+// past releases once the topic has been loaded, which gives those that still run the time to respond.
+func (l *Log) HasRival(fold, call string, within time.Duration) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, other := range l.running {
+		if id != fold && time.Since(other.seen) < within && slices.Contains(other.calls, call) {
+			return true
+		}
+	}
+	return false
+}
+
+// UnrecordedIn returns the number of unrecorded calls that is stored under a partition.
+func (l *Log) UnrecordedIn(partition int32) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.unrecorded[partition]
 }
 
 // EarlierEvents returns the members of each event type that version 0.4 has recorded.

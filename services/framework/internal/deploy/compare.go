@@ -1,10 +1,7 @@
 package deploy
 
 import (
-	"fmt"
 	"slices"
-	"strings"
-	"time"
 )
 
 // A Program is a release with all that is known about its past.
@@ -12,6 +9,9 @@ type Program struct {
 	Components []Component
 	// Directories are the entities that have a state in the program's data directory.
 	Directories []string
+	// Outsiders returns the components in the log that the program does not have, as far as it may read them.
+	// The Release of each is its latest one. Only a few changes need them.
+	Outsiders func() []Component
 }
 
 // A Component is one part of a Program.
@@ -23,13 +23,14 @@ type Component struct {
 	Writer string
 	// Trimmed says that a folded topic has lost its oldest events.
 	Trimmed bool
+	// IsEmpty says that an entity has never stored an event.
+	IsEmpty bool
 	// Records has the number of retained records in each input topic.
 	Records map[string]int64
-	// Starts has the StartAt with which each added reaction began, or nil if it had none.
-	Starts map[Input]*time.Time
-	// Outsiders are the latest releases of the entities in the log that the program does not have. They are
-	// needed only if MayRepeatCalls.
-	Outsiders []Description
+	// Unrecorded counts the pending calls whose keys no event records, as the running instances have published it.
+	Unrecorded int64
+	// KeptStarts are the reactions that have begun before their StartAt.
+	KeptStarts []Input
 }
 
 // IsDeployed reports whether the release is the one that started last. It has then passed the
@@ -41,6 +42,22 @@ func (c Component) IsDeployed() bool {
 func (c Component) latest() Description { return c.Past[len(c.Past)-1] }
 
 func (c Component) isNew() bool { return len(c.Past) == 0 && c.Writer != c.Release.Name }
+
+// isRollback reports whether the release has run before.
+func (c Component) isRollback() bool {
+	id := c.Release.ID()
+	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.ID() == id })
+}
+
+// isRunning reports whether the entity is in use and all its releases have a declaration. An instance may then
+// use that at any time, whatever the events say. Otherwise it may be that of a release which has stored nothing.
+func (c Component) isRunning(declares func(Description) bool) bool {
+	return !c.IsEmpty && !slices.ContainsFunc(c.Past, func(old Description) bool { return !declares(old) })
+}
+
+func (c Component) isUnrelatedTo(name string) bool {
+	return slices.Contains(c.retiredAfter(-1), Item{Kind: Entity, Name: name})
+}
 
 // retiredAfter returns what the releases after a past one have retired. The line that retires
 // something can thus be deleted once it has been deployed.
@@ -60,6 +77,9 @@ type comparison struct {
 
 // Compare returns the findings of each of the program's components.
 func Compare(p Program) []Findings {
+	if p.Outsiders == nil {
+		p.Outsiders = func() []Component { return nil }
+	}
 	results := make([]Findings, len(p.Components))
 	for i, component := range p.Components {
 		c := comparison{Component: component}
@@ -67,11 +87,16 @@ func Compare(p Program) []Findings {
 			c.compareIdentity(p)
 			if len(c.findings) == 0 { // Otherwise the past is that of another component.
 				c.comparePast()
-				c.countPastInputs()
+				c.compareMovedCalls(p)
+				c.compareOutsideReaders(p)
+				c.reportPastEvents()
 			}
 		}
 		for _, writer := range p.Components {
-			c.compareWithWriter(writer.Release)
+			c.compareWithWriter(writer)
+		}
+		for _, in := range c.KeptStarts {
+			c.note("the reaction to %s keeps the start that it had first, which is before its StartAt", in)
 		}
 		results[i] = c.findings
 	}
@@ -91,6 +116,7 @@ func (c *comparison) comparePast() {
 	case reason == "":
 	case !c.Trimmed:
 		c.add(Finding{Verdict: Refold, Text: reason})
+		c.reportRefold()
 	case old.Version != now.Version || old.Rows != now.Rows && old.Rows != "":
 		c.reject(reason+", but the state cannot be folded again without the oldest events", "keep the types and the version of the previous release")
 	default:
@@ -98,60 +124,52 @@ func (c *comparison) comparePast() {
 	}
 }
 
-// compareEffects rejects a new call or timer that may be an old one under another name.
-func (c *comparison) compareEffects(kind Kind, harm string) {
-	now, word := c.Release.effects(kind), strings.ToLower(string(kind))
-	if c.latest().Rows == "" {
-		if len(now) > 0 {
-			c.note("the previous release has not recorded its %ss, so a renamed one cannot be noticed", word)
-		}
-		return
-	}
-	added := slices.DeleteFunc(names(now), func(name string) bool {
-		return slices.ContainsFunc(c.Past, func(old Description) bool { return has(old.effects(kind), name) })
-	})
-	before := len(c.findings)
-	for i, old := range c.Past {
-		for _, name := range names(old.effects(kind)) {
-			switch byStream, kept := now[name]; {
-			case slices.Contains(c.retiredAfter(i), Item{Kind: kind, Name: name}):
-			case kept && kind == Call && byStream != old.Calls[name]:
-				c.reject(fmt.Sprintf("call %s has gained or lost KeyedByStream, so %s", name, harm),
-					fmt.Sprintf("undo that; or, once none is pending, give the call a new name and add c.RetireCall(%q)", name))
-			case !kept && len(added) > 0:
-				c.reject(fmt.Sprintf("%s %s is gone and %s is new, so %s", word, name, strings.Join(added, " or "), harm),
-					fmt.Sprintf("add c.Rename%s(%q, %q), or c.Retire%[1]s(%[2]q) if they are unrelated", kind, name, added[0]))
-			}
+// reportRefold says what the release makes of the events that it folds again.
+func (c *comparison) reportRefold() {
+	now := c.Release
+	if now.Topic == "" {
+		for _, r := range now.Reads {
+			c.reportMissing(r.Input, r.Event)
 		}
 	}
-	if len(c.findings) > before {
+	if len(now.Events) == 0 { // The effects of a plain Definition are its own.
 		return
 	}
-	for _, name := range added {
-		c.note("the new %s %s also applies to existing streams", word, name)
+	c.replayEffects(Call)
+	c.replayEffects(Timer)
+	for _, name := range names(now.Events) {
+		c.reportMissing(Input{now.Topic, name}, now.Events[name])
 	}
-	for _, name := range names(c.latest().effects(kind)) {
-		if !has(now, name) {
-			c.note("%s %s is gone, and pending ones are given up", word, name)
+	c.noteIf(&Probe{Fact: Parked}, "the release parks stored events, because it cannot fold them or an earlier one")
+}
+
+func (c *comparison) reportMissing(in Input, e Event) {
+	for _, member := range e.Members {
+		if !e.Custom && nameOf(member) != "" && !e.Members.mayOmit(member) {
+			c.noteIf(&Probe{Input: in, lacks: Members{member}}, "stored events of %s lack %s, which the release reads as zero", in, nameOf(member))
 		}
 	}
 }
 
-// Rollback returns what the release that started last would find once the component's release has run,
-// and false if none has started. A finding with a probe holds once a matching event is stored.
-func Rollback(component Component) (Findings, bool) {
-	if component.IsDeployed() {
-		return nil, true
+// Rollback returns why the releases that started last would be rejected once the program has run, and false if none
+// has started. A finding with a probe holds once matching events are stored.
+func Rollback(p Program) (results []Findings, found bool) {
+	back := Program{Components: slices.Clone(p.Components)}
+	for i, c := range p.Components {
+		if found = found || len(c.Past) > 0; len(c.Past) == 0 {
+			back.Components[i] = Component{}
+		} else if !c.IsDeployed() {
+			back.Components[i].Release, back.Components[i].Past = c.latest(), append(slices.Clip(c.Past), c.Release)
+			back.Components[i].IsEmpty = false
+		}
 	}
-	if len(component.Past) == 0 {
-		return nil, false
+	results = Compare(back)
+	for i, component := range back.Components {
+		if c := (comparison{Component: component}); c.Release.partial { // Only its event types are known for certain.
+			c.compareEvents()
+			results[i] = c.findings
+		}
+		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool { return f.Verdict != Rejected || f.If != nil && f.If.Fact == RepeatsUnmatched })
 	}
-	c := comparison{Component: component}
-	c.Release, c.Past = component.latest(), append(slices.Clip(component.Past), component.Release)
-	if c.Release.partial { // Only its event types are known for certain.
-		c.compareEvents()
-	} else {
-		c.comparePast()
-	}
-	return slices.DeleteFunc(c.findings, func(f Finding) bool { return f.Verdict != Rejected }), true
+	return results, found
 }

@@ -1,7 +1,9 @@
 package deploy
 
 import (
+	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -37,8 +39,10 @@ func history(text string) (c Component) {
 	return c
 }
 
+// findingsOf takes it that all releases have stored events, and that a replay finds no repeats.
 func findingsOf(c Component) string {
 	findings := Compare(Program{Components: []Component{c}})[0]
+	findings = slices.DeleteFunc(findings, func(f Finding) bool { return f.If != nil && (f.Verdict == Safe || f.If.Fact > Starts) })
 	return fmt.Sprint(findings.Verdict(), findings)
 }
 
@@ -66,14 +70,93 @@ func TestChangesOverSeveralReleases(t *testing.T) {
 	}
 }
 
+func rollbackOf(c Component) (Findings, bool) {
+	results, found := Rollback(Program{Components: []Component{c}})
+	return results[0], found
+}
+
 func TestRollback(t *testing.T) {
-	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Safe} {
-		if findings, found := Rollback(history(releases)); !found || findings.Verdict() != want {
+	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Safe, "x call:a, x y call:a": Safe} {
+		if findings, found := rollbackOf(history(releases)); !found || findings.Verdict() != want {
 			t.Errorf("%s: got %v, want %s", releases, findings, want)
 		}
 	}
-	if _, found := Rollback(history("x")); found {
+	if _, found := rollbackOf(history("x")); found {
 		t.Error("the first release has a rollback")
+	}
+}
+
+// A release that has stored nothing does not block another.
+func TestRejectionsThatNeedEvidence(t *testing.T) {
+	for releases, needsEvidence := range map[string]bool{
+		"x fax, x gift -fax, x fax": true, "x, x a, x b": true, "x, x call:a, x call:b": true, "x, x y, x call:a": true,
+		"x a, x b": false, "x call:a, x call:b": false,
+	} {
+		for _, isEmpty := range []bool{false, true} {
+			c := history(releases)
+			c.IsEmpty = isEmpty
+			findings := Compare(Program{Components: []Component{c}})[0]
+			if isRejected := findings.Confirmed().Verdict() == Rejected; findings.Verdict() != Rejected || isRejected == (needsEvidence || isEmpty) {
+				t.Errorf("%s, empty: %t: got %v", releases, isEmpty, findings)
+			}
+		}
+	}
+}
+
+// reading returns a component whose releases read these members of the event of entity a.
+func reading(text string) Component {
+	c := history(text)
+	toReader := func(d Description) Description {
+		return Description{Name: "b", Rows: "read model b", Reads: []Read{{Input: Input{"a", "e"}, Event: d.Events["e"]}}}
+	}
+	for i := range c.Past {
+		c.Past[i] = toReader(c.Past[i])
+	}
+	c.Release = toReader(c.Release)
+	return c
+}
+
+func TestReaderSwapsAMember(t *testing.T) {
+	stored := func() any { return map[string]any{"price": 1, "note": ""} }
+	for releases, want := range map[string]bool{
+		"price, amount": true, "price, price amount, amount": true, "price, price amount": false, "price note, price, price amount": false, "price, note": false,
+	} {
+		findings := Compare(Program{Components: []Component{reading(releases)}})[0]
+		if got := slices.ContainsFunc(findings, func(f Finding) bool { return f.Verdict == Rejected && f.If.Matches(stored, true) }); got != want {
+			t.Errorf("%s: got %v", releases, findings)
+		}
+	}
+}
+
+func TestWriterGivesUpAMember(t *testing.T) {
+	reader := reading("x tax, x tax")
+	for releases, want := range map[string]Verdict{"x tax, x -tax": Rejected, "x, x tax, x call:a": Rejected, "x, x tax, x": Refold, "x, x y": Refold, "x y tax, x -y tax": Refold} {
+		together := Compare(Program{Components: []Component{history(releases), reader}})
+		apart := Compare(Program{Components: []Component{history(releases)}, Outsiders: func() []Component { return []Component{reader} }})
+		if slices.Concat(together...).Confirmed().Verdict() != want || apart[0].Confirmed().Verdict() != want {
+			t.Errorf("%s: got %v in one program and %v in two, want %s", releases, together, apart, want)
+		}
+	}
+}
+
+func TestEntityHasLeftTheProgram(t *testing.T) {
+	entity := func(name string, siblings ...string) Description {
+		return Description{Name: name, Topic: name, Siblings: siblings}
+	}
+	together, alone := entity("orders", "invoices"), entity("orders")
+	for name, c := range map[string]struct {
+		orders Component
+		want   Verdict
+	}{
+		"it runs elsewhere":     {Component{Release: alone, Past: []Description{together, alone}}, Safe},
+		"it has stored nothing": {Component{Release: together, Past: []Description{together}, IsEmpty: true}, Safe},
+		"it may be renamed":     {Component{Release: together, Past: []Description{together}}, Rejected},
+	} {
+		invoices := Component{Release: entity("invoices", "rates"), Past: []Description{entity("invoices", "orders")}}
+		p := Program{Components: []Component{invoices, {Release: entity("rates", "invoices")}}, Outsiders: func() []Component { return []Component{c.orders} }}
+		if got := Compare(p)[1]; got.Verdict() != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
 	}
 }
 
@@ -85,7 +168,7 @@ func TestOnlyTheReleaseWithAChangeReadsTheTopic(t *testing.T) {
 			if got := findingsOf(c); !strings.HasPrefix(got, want.String()) {
 				t.Errorf("%s, event %s: got %s, want %s", releases, name, got, want)
 			}
-			if findings, _ := Rollback(c); want != Rejected && len(findings) > 0 {
+			if findings, _ := rollbackOf(c); want != Rejected && len(findings) > 0 {
 				t.Errorf("%s, event %s: an earlier change limits the rollback: %v", releases, name, findings)
 			}
 		}
@@ -130,9 +213,11 @@ func TestShapeFits(t *testing.T) {
 }
 
 func TestProbeForARenamedMember(t *testing.T) {
-	p := Probe{gone: Members{".by{}.Lines[].sku string"}, added: Members{".by{}.Lines[].id string"}}
+	p := Probe{has: Members{".by{}.Lines[].sku string"}, lacks: Members{".by{}.Lines[].id string"}}
 	for line, want := range map[string]bool{`{"sku":"a"}`: true, `{"sku":"a","id":null}`: false, `{"skus":1}`: false, `{`: false} {
-		if got := p.Matches([]byte(`{"by":{"ann":{"lines":[`+line+`]}}}`), true); got != want {
+		var value any
+		json.Unmarshal([]byte(`{"by":{"ann":{"lines":[`+line+`]}}}`), &value)
+		if got := p.Matches(func() any { return value }, true); got != want {
 			t.Errorf("%s: got %t", line, got)
 		}
 	}

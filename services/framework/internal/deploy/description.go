@@ -33,6 +33,9 @@ type Description struct {
 	Siblings []string `json:"siblings,omitempty"`
 	// Retired are the things of earlier releases that this one gives up on purpose.
 	Retired []Item `json:"retired,omitempty"`
+	// FromNow and Repeats have the effects, such as "call:charge", with FromNowOn and with AllowRepeat.
+	FromNow []string `json:"fromNow,omitempty"`
+	Repeats []string `json:"repeats,omitempty"`
 
 	// partial says that the release has recorded no description, so this one is pieced together.
 	partial bool
@@ -62,7 +65,7 @@ type Read struct {
 	Input
 	Event
 	Writer string     `json:"writer,omitempty"` // from Trust
-	Start  *time.Time `json:"start,omitempty"`  // from StartAt
+	Start  *time.Time `json:"start,omitempty"`  // the stored start, if it has a StartAt
 }
 
 // A Kind is a kind of declaration. It is spelled as in the methods that rename and retire it.
@@ -84,8 +87,13 @@ type Item struct {
 }
 
 // ID returns a text that is equal for equal descriptions.
-func (d Description) ID() string {
-	sum := sha256.Sum256([]byte(d.encode()))
+func (d Description) ID() string { return hash(d.encode()) }
+
+// FoldID returns a text that is equal for releases with the same declarations of the state.
+func (d Description) FoldID() string { return hash(d.Shape()) }
+
+func hash(text string) string {
+	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:12])
 }
 
@@ -106,6 +114,12 @@ func (d Description) read(in Input) (Read, bool) {
 
 func (d Description) readsTopic(topic string) bool {
 	return slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Topic == topic })
+}
+
+// PassesOver reports whether the release moves its checkpoints past an input without reading it.
+func (d Description) PassesOver(in Input) bool {
+	_, isRead := d.read(in)
+	return !isRead && d.readsTopic(in.Topic)
 }
 
 func (d Description) effects(kind Kind) map[string]bool {

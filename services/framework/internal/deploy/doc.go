@@ -5,6 +5,6 @@
 // is that a stored name keeps its meaning: a release must read what earlier ones have written, and
 // must not do their work again under another name, unless it declares that intent.
 //
-// Descriptions cannot tell whether an event type was ever appended. A finding that depends on the
-// stored events therefore has a [Probe], and the caller keeps it only if the log has a match.
+// Descriptions cannot tell what a release has stored, or what another fold makes of it. A finding that depends
+// on that has a [Probe], whose matches the caller counts in the log. Only names and future events need rules without one.
 package deploy

@@ -56,24 +56,65 @@ func (c *comparison) compareMembers(name string, was Event, retired []Item) {
 			fmt.Sprintf("declare the new Go type under a new event name, and add framework.Upcast(c, %q, func(e Old) New {...})", name))
 	}
 	added := now.Members.without(was.Members)
-	hasRun := slices.ContainsFunc(c.Past, func(old Description) bool {
-		return has(old.Events, name) && slices.Equal(old.Events[name].Members, now.Members)
-	})
-	if now.Custom || hasRun && len(added) == 0 { // A rollback ignores the members that were added after it.
+	if now.Custom || c.isRollback() && len(added) == 0 { // A rollback ignores the members that were added after it.
 		return
 	}
-	// No probe excuses a missing member, since a running instance may append it at any time.
 	for _, member := range was.Members.without(now.Members) {
 		if isRetired(retired, name, member) {
 			continue
 		}
 		gone := nameOf(member)
+		probe := &Probe{Input: Input{c.Release.Topic, name}, has: Members{member}}
+		if c.isRollback() {
+			probe.lacks = added
+		} else if c.isRunning(func(old Description) bool { return old.Events[name].Members.Has(gone) }) {
+			probe = nil
+		}
 		retire := fmt.Sprintf("add c.RetireMember(%q, %q) to ignore the stored values", name, gone)
 		if from, to, found := likelyRename(member, was.Members, now.Members); found {
-			c.reject(fmt.Sprintf("event %s seems to have renamed %s to %s, which the stored events lack", name, from, to),
+			c.rejectIf(probe, fmt.Sprintf("event %s seems to have renamed %s to %s, which the stored events lack", name, from, to),
 				fmt.Sprintf("give the field %s the tag `json:%q`, or %s", to, from, retire))
 		} else {
-			c.reject(fmt.Sprintf("event %s has lost its member %s", name, gone), "keep the field, or "+retire)
+			c.rejectIf(probe, fmt.Sprintf("event %s has lost its member %s", name, gone), "keep the field, or "+retire)
+		}
+	}
+}
+
+// givenUp returns the required members of a read that its writer has had, and no longer writes.
+func (c Component) givenUp(r Read) Members {
+	now, isWritten := c.Release.Events[r.Type]
+	if r.Topic != c.Release.Topic || !isWritten || now.Custom {
+		return nil
+	}
+	return slices.DeleteFunc(r.Members.without(now.Members), func(member string) bool {
+		wasWritten := slices.ContainsFunc(c.Past, func(old Description) bool { return old.Events[r.Type].Members.Has(nameOf(member)) })
+		return isOptional(member) || !wasWritten && !isRetired(c.Release.Retired, r.Type, member)
+	})
+}
+
+// compareOutsideReaders rejects a release that stops writing a member which another program reads.
+func (c *comparison) compareOutsideReaders(p Program) {
+	if len(c.Past) == 0 {
+		return
+	}
+	for _, name := range names(c.Release.Events) {
+		in, lost := Input{c.Release.Topic, name}, c.latest().Events[name].Members.without(c.Release.Events[name].Members)
+		if len(lost) == 0 || c.Release.Events[name].Custom {
+			continue
+		}
+		for _, member := range lost {
+			c.note("new events of type %s lack %s, so readers in other programs must do without it", name, nameOf(member))
+		}
+		for _, reader := range p.Outsiders() {
+			r, _ := reader.Release.read(in)
+			for _, member := range c.givenUp(r) {
+				text := fmt.Sprintf("%s in another program reads the member %s of %s, which new events lack", reader.Release.Label(), nameOf(member), in)
+				if c.isRollback() {
+					c.note("%s", text)
+				} else if lost.Has(nameOf(member)) && !c.isUnrelatedTo(reader.Release.Name) {
+					c.reject(text, fmt.Sprintf("first deploy that reader without the field or with the tag `json:\",omitempty\"`, or add c.UnrelatedTo(%q) if it no longer runs", reader.Release.Name))
+				}
+			}
 		}
 	}
 }

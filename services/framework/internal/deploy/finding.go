@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 )
 
@@ -25,15 +26,27 @@ type Finding struct {
 	Text    string
 	// Remedy has the code that declares the intent of a rejected change.
 	Remedy string
-	// If is nil unless the finding holds only if a stored event matches.
+	// If is nil unless the finding holds only if the stored events confirm it.
 	If *Probe
+}
+
+// Summary returns the text with its evidence.
+func (f Finding) Summary() string {
+	switch p := f.If; {
+	case p == nil || p.Count == 0:
+		return f.Text
+	case p.IsPartial:
+		return fmt.Sprintf("%s (at least %d, as in stream %q)", f.Text, p.Count, p.Example)
+	default:
+		return fmt.Sprintf("%s (%d, as in stream %q)", f.Text, p.Count, p.Example)
+	}
 }
 
 func (f Finding) String() string {
 	if f.Remedy == "" {
-		return f.Text
+		return f.Summary()
 	}
-	return f.Text + ": " + f.Remedy
+	return f.Summary() + ": " + f.Remedy
 }
 
 // Findings are those of one component.
@@ -47,34 +60,81 @@ func (list Findings) Verdict() (worst Verdict) {
 	return worst
 }
 
-// A Probe looks for a stored event of one type.
-type Probe struct {
-	Input
-	// Newest says that only the newest event counts, because a reaction does not read past ones again.
-	Newest bool
-	// Unreadable selects the events that the new release cannot decode.
-	Unreadable bool
-	// If gone is set, the probe selects the events that have one of those members, and lack one of added.
-	gone, added Members
+// Confirmed returns the findings that need no evidence or have some, each once.
+func (list Findings) Confirmed() (confirmed Findings) {
+	for _, f := range list {
+		if (f.If == nil || f.If.Count > 0) && !slices.ContainsFunc(confirmed, func(other Finding) bool { return other.Text == f.Text }) {
+			confirmed = append(confirmed, f)
+		}
+	}
+	return confirmed
 }
 
-// Matches reports whether an event of the probe's type confirms the finding.
-func (p *Probe) Matches(data []byte, isReadable bool) bool {
-	if len(p.gone) > 0 {
-		return p.gone.anyIn(data) && slices.ContainsFunc(p.added, func(member string) bool { return !Members{member}.anyIn(data) })
+// A Fact is what a replay of an entity's events can show about a call or a timer.
+type Fact int
+
+const (
+	// Stored counts the streams whose events record it, or have its outcome.
+	Stored Fact = iota + 1
+	// Starts counts the streams in which it is pending after the replay, although no event records that.
+	Starts
+	// Unmatched counts the outcomes of occurrences that the replay has never asked for.
+	Unmatched
+	// RepeatsUnmatched counts the streams of Starts that have such an outcome.
+	RepeatsUnmatched
+	// Repeats also counts those that have had any earlier call, or whose timer has fired before and is due.
+	Repeats
+	// Parked counts the events that the replay cannot fold. It has no Effect.
+	Parked
+)
+
+// A Probe counts stored events of one type, or a Fact. For a reaction, the events are those that it has yet to read.
+type Probe struct {
+	Input
+	// Newest adds the event that a reaction has read last, which stands for the future ones.
+	Newest bool
+	// Skipped selects the events that a reaction will never read instead.
+	Skipped bool
+	// Unreadable selects the events that the new release cannot decode.
+	Unreadable bool
+	// An event matches only if it has one of the members in has, and lacks one of those in lacks. Either may be empty.
+	has, lacks Members
+
+	Effect string
+	Fact   Fact
+
+	// These are the results. Example is a stream, and IsPartial says that some records were not read.
+	Count     int64
+	Example   string
+	IsPartial bool
+}
+
+// Add counts matches in a stream.
+func (p *Probe) Add(count int64, stream string) {
+	if p.Count == 0 {
+		p.Example = stream
 	}
-	return !p.Unreadable || !isReadable
+	p.Count += count
+}
+
+// Matches reports whether an event of the probe's type confirms the finding. value returns its decoded JSON.
+func (p *Probe) Matches(value func() any, isReadable bool) bool {
+	found := func(member string) bool { found, _ := lookUp(value(), pathOf(member)); return found }
+	missing := func(member string) bool { _, missing := lookUp(value(), pathOf(member)); return missing }
+	return (!p.Unreadable || !isReadable) && (len(p.has) == 0 || slices.ContainsFunc(p.has, found)) && (len(p.lacks) == 0 || slices.ContainsFunc(p.lacks, missing))
 }
 
 // add leaves out a finding that another past release has already led to.
 func (c *comparison) add(f Finding) {
-	if !slices.ContainsFunc(c.findings, func(other Finding) bool { return other.Text == f.Text }) {
+	if !slices.ContainsFunc(c.findings, func(other Finding) bool { return reflect.DeepEqual(other, f) }) {
 		c.findings = append(c.findings, f)
 	}
 }
 
-func (c *comparison) note(format string, args ...any) {
-	c.add(Finding{Text: fmt.Sprintf(format, args...)})
+func (c *comparison) note(format string, args ...any) { c.noteIf(nil, format, args...) }
+
+func (c *comparison) noteIf(probe *Probe, format string, args ...any) {
+	c.add(Finding{Text: fmt.Sprintf(format, args...), If: probe})
 }
 
 func (c *comparison) reject(text, remedy string) { c.rejectIf(nil, text, remedy) }

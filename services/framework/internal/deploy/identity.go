@@ -35,11 +35,11 @@ func (c *comparison) compareIdentity(p Program) {
 		c.reject(fmt.Sprintf("entity %s is gone and this one is new, %s", name, harm),
 			fmt.Sprintf("add c.RenamedFrom(%q), or c.UnrelatedTo(%[1]q) if it is another entity", name))
 	}
-	if len(c.findings) > 0 {
+	if len(c.findings) > 0 || !c.MayRepeatCalls() {
 		return
 	}
-	for _, other := range c.Outsiders {
-		if now.continues(other) && !slices.Contains(now.Retired, Item{Kind: Entity, Name: other.Name}) {
+	for _, outsider := range p.Outsiders() {
+		if other := outsider.Release; now.continues(other) && !outsider.IsEmpty && !c.isUnrelatedTo(other.Name) {
 			c.reject(fmt.Sprintf("it is new but has the events, reactions and calls of entity %s, so it would repeat the calls for all past inputs", other.Name),
 				fmt.Sprintf("add c.RenamedFrom(%q), or c.UnrelatedTo(%[1]q) if it is another entity", other.Name))
 		}
@@ -65,7 +65,7 @@ func includes[V any](whole, part map[string]V) bool {
 	return len(part) > 0 && !slices.ContainsFunc(names(part), func(name string) bool { return !has(whole, name) })
 }
 
-// goneEntities returns the entities that have left the program without a declared reason.
+// goneEntities returns the entities that have left the program without a declared or evident reason.
 func (p Program) goneEntities() []string {
 	known, explained := slices.Clone(p.Directories), map[Item]bool{}
 	for _, c := range p.Components {
@@ -78,5 +78,15 @@ func (p Program) goneEntities() []string {
 		}
 	}
 	slices.Sort(known)
-	return slices.DeleteFunc(slices.Compact(known), func(name string) bool { return explained[Item{Kind: Entity, Name: name}] })
+	return slices.DeleteFunc(slices.Compact(known), func(name string) bool {
+		return explained[Item{Kind: Entity, Name: name}] || slices.ContainsFunc(p.Outsiders(), func(other Component) bool {
+			return other.Release.Name == name && (other.IsEmpty || slices.ContainsFunc(other.Past, p.hasSiblingOf) && !p.hasSiblingOf(other.Release))
+		})
+	})
+}
+
+// hasSiblingOf reports whether a release has run with one of the program's entities. An entity
+// that has since started without them lives on in another program.
+func (p Program) hasSiblingOf(release Description) bool {
+	return slices.ContainsFunc(p.Components, func(c Component) bool { return slices.Contains(release.Siblings, c.Release.Name) })
 }

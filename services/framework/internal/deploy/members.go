@@ -1,7 +1,6 @@
 package deploy
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 )
@@ -55,29 +54,44 @@ func (m Members) retyped(other Members) (string, bool) {
 	return "", false
 }
 
-// anyIn reports whether a JSON value has one of the members.
-func (m Members) anyIn(data []byte) bool {
-	var value any
-	return json.Unmarshal(data, &value) == nil &&
-		slices.ContainsFunc(m, func(member string) bool { return contains(value, strings.ToLower(pathOf(member))) })
+// mayOmit reports whether JSON may leave out a member. The options of a struct are stored with its last member.
+func (m Members) mayOmit(member string) bool {
+	outer := pathOf(member)
+	if i := strings.IndexAny(outer[min(1, len(outer)):], ".[{"); i >= 0 {
+		outer = outer[:i+1]
+	}
+	return slices.ContainsFunc(m, func(other string) bool { return isOptional(other) && isWithin(pathOf(other), outer) })
 }
 
-func contains(value any, path string) bool {
-	below := func(step string, child any) bool {
-		rest, found := strings.CutPrefix(path, step)
-		return found && contains(child, rest)
+// lookUp reports whether a JSON value has a member, and whether an object on its path lacks it. Both can hold in a
+// list, and neither holds in an empty one.
+func lookUp(value any, path string) (found, missing bool) {
+	visit := func(child any, rest string) {
+		has, lacks := lookUp(child, rest)
+		found, missing = found || has, missing || lacks
+	}
+	if path == "" {
+		return true, false
 	}
 	switch value := value.(type) {
 	case []any:
-		if slices.ContainsFunc(value, func(child any) bool { return below("[]", child) }) {
-			return true
-		}
-	case map[string]any:
-		for name, child := range value {
-			if below("."+strings.ToLower(name), child) || below("{}", child) {
-				return true
+		for _, child := range value {
+			if rest, isList := strings.CutPrefix(path, "[]"); isList {
+				visit(child, rest)
 			}
 		}
+	case map[string]any:
+		rest, isMap := strings.CutPrefix(path, "{}")
+		hasName := false
+		for name, child := range value {
+			if n := len(name) + 1; isMap {
+				visit(child, rest)
+			} else if len(path) >= n && strings.EqualFold(path[1:n], name) && (len(path) == n || strings.IndexByte(".[{", path[n]) >= 0) {
+				hasName = true
+				visit(child, path[n:])
+			}
+		}
+		missing = missing || !isMap && !hasName
 	}
-	return path == ""
+	return found, missing
 }

@@ -10,12 +10,6 @@ func (in Input) String() string { return fmt.Sprintf("type %q of topic %s", in.T
 
 // compareReads checks the reactions and projections against those of the previous release.
 func (c *comparison) compareReads() {
-	for _, r := range c.Release.Reads {
-		if began, added := c.Starts[r.Input]; added && r.Start != nil && (began == nil || r.Start.Before(*began)) {
-			c.reject(fmt.Sprintf("the reaction to %s has already started at a later event, and its streams cannot go back", r.Input),
-				"restore its previous StartAt, or remove the call")
-		}
-	}
 	for _, was := range c.latest().Reads {
 		if now, kept := c.Release.read(was.Input); kept {
 			c.compareRead(was, now)
@@ -23,7 +17,7 @@ func (c *comparison) compareReads() {
 		}
 		c.note("%s is no longer read", was.Input)
 		for _, r := range c.Release.Reads {
-			if c.Release.Topic != "" && r.Type == was.Type && r.Start == nil && !c.hasRead(r.Topic) {
+			if c.Release.Topic != "" && r.Type == was.Type && r.Start == nil && !c.hasRead(r.Topic) && !c.IsEmpty {
 				c.reject(fmt.Sprintf("the reaction to %s has moved to topic %s, where copies of past inputs would take effect again", was.Input, r.Topic),
 					fmt.Sprintf("keep the topic, or say where to begin with c.StartAt(%q, %q, start)", r.Topic, r.Type))
 			}
@@ -39,41 +33,64 @@ func (c *comparison) compareRead(was, now Read) {
 			fmt.Sprintf("stored events of %s do not fit the release's Go type for %s", now.Input, cmp.Or(member, "them")),
 			"keep the previous type, or give the new one an UnmarshalJSON that reads both forms")
 	}
-	gone, added := was.Members.without(now.Members), now.Members.without(was.Members)
-	if len(gone) == 0 || len(added) == 0 || now.Custom {
-		return
+	// A swap may take two releases, of which the first only adds a member.
+	for _, old := range c.Past {
+		first, _ := old.read(now.Input)
+		gone := was.Members.without(now.Members)
+		gone = gone.without(gone.without(first.Members))
+		added := slices.DeleteFunc(now.Members.without(first.Members), func(member string) bool {
+			return isOptional(member) && was.Members.Has(nameOf(member)) && !slices.Contains(was.Members, member) // A new tag accepts the zero.
+		})
+		if len(gone) == 0 || len(added) == 0 || now.Custom {
+			continue
+		}
+		remedy := "keep the old field beside the new one"
+		if from, to, found := likelyRename(gone[0], was.Members, now.Members); found {
+			remedy = fmt.Sprintf("give the field %s the tag `json:%q`, or %s", to, from, remedy)
+		} else if was.Members.Has(nameOf(added[0])) && !isOptional(added[0]) {
+			remedy += ", or give the new one the tag `json:\",omitempty\"` to accept a zero"
+		}
+		c.rejectIf(&Probe{Input: now.Input, Newest: isReaction, has: gone, lacks: added},
+			fmt.Sprintf("stored events of %s have %s where the release reads %s", now.Input, nameOf(gone[0]), nameOf(added[0])), remedy)
 	}
-	remedy := "keep the old field beside the new one"
-	if from, to, found := likelyRename(gone[0], was.Members, now.Members); found {
-		remedy = fmt.Sprintf("give the field %s the tag `json:%q`, or %s", to, from, remedy)
-	}
-	c.rejectIf(&Probe{Input: now.Input, Newest: isReaction, gone: gone, added: added},
-		fmt.Sprintf("stored events of %s have %s where the release reads %s", now.Input, nameOf(gone[0]), nameOf(added[0])), remedy)
 }
 
 func (c *comparison) hasRead(topic string) bool {
 	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.readsTopic(topic) })
 }
 
-// countPastInputs warns of what no comparison can rule out: another service, or this one under another
-// name, may already have made the calls for the inputs of a new reaction.
-func (c *comparison) countPastInputs() {
+// reportPastEvents says what a new or changed reader makes of the stored events. No comparison can rule out that
+// another service, or this one under another name, has already made the calls for them.
+func (c *comparison) reportPastEvents() {
+	var previous Description
+	if len(c.Past) > 0 {
+		previous = c.latest()
+	}
 	if c.isNew() {
 		c.note("the component is new")
-	} else if len(c.Past) == 0 || c.latest().partial {
+	} else if len(c.Past) == 0 || previous.partial {
 		return
 	}
 	for _, r := range c.Release.Reads {
-		_, hasStarted := c.Starts[r.Input]
-		if goesBack := !c.hasRead(r.Topic) || r.Start != nil && !hasStarted; goesBack && len(c.Release.Calls) > 0 && c.Records[r.Topic] > 0 {
+		was, wasRead := previous.read(r.Input)
+		isNew := !slices.ContainsFunc(c.Past, func(old Description) bool { _, found := old.read(r.Input); return found })
+		goesBack := r.Start != nil && (isNew || was.Start == nil || r.Start.Before(*was.Start))
+		if !wasRead || goesBack || !was.equal(r.Event) {
+			c.reportMissing(r.Input, r.Event)
+		}
+		if c.Release.Topic != "" && (isNew || goesBack) {
+			c.noteIf(&Probe{Input: r.Input, Skipped: true}, "unless this release or a later one has c.StartAt(%q, %q, time.Time{}), that reaction skips stored inputs", r.Topic, r.Type)
+		}
+		if (goesBack || !c.hasRead(r.Topic)) && len(c.Release.Calls) > 0 && c.Records[r.Topic] > 0 {
 			c.note("up to %d past inputs in topic %s may cause calls", c.Records[r.Topic], r.Topic)
 		}
 	}
 }
 
-// compareWithWriter rejects a reader that has not followed a change that another component of its
-// program has declared. It would skip events or read zeros without any error.
-func (c *comparison) compareWithWriter(writer Description) {
+// compareWithWriter rejects a reader that has not followed a change of another component of its
+// program. It would skip events or read zeros without any error.
+func (c *comparison) compareWithWriter(component Component) {
+	writer := component.Release
 	for _, r := range c.Release.Reads {
 		if _, isWritten := writer.Events[r.Type]; isWritten && r.Topic == writer.Renamed && r.Topic != writer.Topic {
 			c.reject(fmt.Sprintf("it reads topic %s, but the renamed entity keeps its topic", r.Topic), fmt.Sprintf("read topic %q", writer.Topic))
@@ -94,11 +111,16 @@ func (c *comparison) compareWithWriter(writer Description) {
 				c.compareForms(r, writer, name)
 			}
 		}
-		for _, member := range r.Members {
-			if isRetired(writer.Retired, r.Type, member) && !isOptional(member) {
-				c.reject(fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), r.Input),
-					"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
+		if c.IsDeployed() && component.IsDeployed() {
+			continue
+		}
+		for _, member := range component.givenUp(r) {
+			var probe *Probe
+			if component.isRollback() && !isRetired(writer.Retired, r.Type, member) { // The reader may have come first.
+				probe = &Probe{Input: r.Input, Newest: true, has: Members{member}}
 			}
+			c.rejectIf(probe, fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), r.Input),
+				"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
 		}
 	}
 }

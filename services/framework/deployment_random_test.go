@@ -1,0 +1,245 @@
+package framework
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/web"
+)
+
+// A depot runs releases of the parcels in a house, with a provider that charges once per key.
+type depot struct {
+	*house
+	losesResponses atomic.Bool
+	commands       int
+
+	charges  sync.Map // the first request of each key
+	attempts sync.Map // all requests
+}
+
+func withDepot(t *testing.T, test func(*depot)) {
+	withHouse(t, func(h *house) { test(&depot{house: h}) })
+}
+
+func (d *depot) release(r tariff) auction {
+	c := r.component(func(_ context.Context, key string, round parcelRound) (bool, error) {
+		d.charges.LoadOrStore(key, round)
+		if d.attempts.Store(round, true); d.losesResponses.Load() {
+			return false, errors.New("the response was lost")
+		}
+		return true, nil
+	})
+	return auction{arrange: func([]Component) []Component { return []Component{c} }}
+}
+
+func (d *depot) command(place int, stream, name string, body any) {
+	d.t.Helper()
+	d.commands++
+	_, err := d.instances[place].Load().ops.web.Do(d.t.Context(), web.Call{
+		Method: http.MethodPost, Path: "/parcels/" + stream + "/" + name, Headers: map[string]string{"Idempotency-Key": fmt.Sprint(d.commands)}, Body: body,
+	})
+	d.must(err)
+}
+
+// repeated returns the rounds with several charges or reminders.
+func (d *depot) repeated() (faults []string) {
+	seen := map[string]bool{}
+	count := func(effect string) {
+		if seen[effect] {
+			faults = append(faults, effect)
+		}
+		seen[effect] = true
+	}
+	for _, round := range d.charges.Range {
+		count(fmt.Sprint("charge ", round))
+	}
+	end, err := d.log.EndOffsets(d.t.Context(), "parcels")
+	d.must(err)
+	d.must(d.log.Replay(d.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+		var round parcelRound
+		if eventType, _ := r.Header("ce_type"); string(eventType) == "reminded" && json.Unmarshal(r.Value, &round) == nil {
+			count(fmt.Sprint("reminder ", round))
+		}
+		return nil
+	}}))
+	return faults
+}
+
+// settle lets all calls finish. A failed one waits for up to maxCallBackoff.
+func (d *depot) settle() {
+	d.losesResponses.Store(false)
+	time.Sleep(maxCallBackoff + time.Second)
+}
+
+// changeAtRandom deploys, tries and rolls back random releases while calls are in flight and both instances take commands.
+// Like an operator, it waits if the plan counts calls that no event records. It returns the effects that were repeated.
+func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
+	random := rand.New(rand.NewPCG(seed, 85))
+	next := func() tariff {
+		r := randomTariff(random)
+		r.isTimeout, r.isSilent = seed%3 == 0, seed%3 == 1
+		plant(&r)
+		return r
+	}
+	rounds := map[string]int{}
+	open := func(stream string) {
+		d.command(random.IntN(2), stream, "open", nil)
+		rounds[stream]++
+	}
+	work := func() {
+		for range 3 {
+			open(fmt.Sprint(len(rounds)))
+		}
+		for range 12 {
+			d.command(random.IntN(2), fmt.Sprint(len(rounds)-1-random.IntN(min(len(rounds), 9))), "step", nil)
+			time.Sleep(time.Duration(random.IntN(400)) * time.Millisecond)
+		}
+	}
+	current := next()
+	previous := current
+	d.roll(d.release(current), false)
+	for range 4 {
+		d.losesResponses.Store(random.IntN(4) > 0)
+		work()
+		candidate := []tariff{next(), next(), previous}[random.IntN(3)]
+		if strings.Contains(d.plan(d.release(candidate)), "pending calls have keys") {
+			d.settle()
+			open(fmt.Sprint(random.IntN(len(rounds))))
+			d.losesResponses.Store(true)
+			work()
+		}
+		if err := d.deploy(0, d.release(candidate), random.IntN(2) == 0); err != nil {
+			if !strings.Contains(err.Error(), "would be repeated") {
+				d.t.Fatal(err)
+			}
+			d.must(d.deploy(0, d.release(current), true))
+			continue
+		}
+		work()
+		if random.IntN(3) > 0 || d.deploy(0, d.release(current), random.IntN(2) == 0) != nil {
+			d.must(d.deploy(0, d.release(candidate), true))
+			d.must(d.deploy(1, d.release(candidate), random.IntN(2) == 0))
+			previous, current = current, candidate
+		}
+	}
+	d.settle()
+	repeated := d.repeated()
+	if repeated != nil {
+		return repeated
+	}
+	// Whatever a stream has been through, its next round is charged.
+	for stream := range len(rounds) {
+		open(fmt.Sprint(stream))
+		for step := 0; step < current.from; step += 1 + current.stride {
+			d.command(0, fmt.Sprint(stream), "step", nil)
+		}
+	}
+	for stream, round := range rounds {
+		d.eventually(func() error {
+			if _, found := d.attempts.Load(parcelRound{stream, round}); !found {
+				return fmt.Errorf("round %d of parcel %s is not charged", round, stream)
+			}
+			return nil
+		})
+	}
+	d.verifyStates()
+	return d.repeated()
+}
+
+func TestRandomReleasesRepeatNoEffect(t *testing.T) {
+	seeds := uint64(40)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			withDepot(t, func(d *depot) {
+				if repeated := d.changeAtRandom(seed, func(*tariff) {}); repeated != nil {
+					d.t.Errorf("repeated: %v", repeated)
+				}
+			})
+		})
+	}
+}
+
+func TestRandomReleasesFindAFoldThatIgnoresTheJournal(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		if d.changeAtRandom(2, func(r *tariff) { r.ignoresJournal = true }) == nil {
+			d.t.Error("no effect was repeated")
+		}
+	})
+}
+
+// Neither release may send a call that only its own fold has derived from the other one's event.
+func TestUnrecordedCallsWaitForTheRollout(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.losesResponses.Store(true)
+		d.roll(d.release(tariff{from: 1, isSilent: true}), false)
+		d.must(d.deploy(0, d.release(tariff{isSilent: true}), true))
+		time.Sleep(3 * rivalTimeout)
+		for _, action := range []string{"open", "step"} {
+			for stream := range 8 {
+				d.command(1, fmt.Sprint(stream), action, nil)
+			}
+			time.Sleep(2 * time.Second)
+		}
+		d.command(1, "late", "open", nil)
+		d.must(d.deploy(1, d.release(tariff{isSilent: true}), true))
+		time.Sleep(2 * rivalTimeout)
+		if _, isSent := d.attempts.Load(parcelRound{"late", 1}); !isSent || d.repeated() != nil {
+			d.t.Errorf("repeated are %v; the call that has waited is sent: %t", d.repeated(), isSent)
+		}
+		// The older fold does not derive that call, so only the instances know of it.
+		d.expectPlan(tariff{from: 1}, "1 pending calls have keys that no event records, so wait")
+		if d.settle(); strings.Contains(d.plan(d.release(tariff{from: 1})), "wait") {
+			d.t.Error("the plan still advises waiting")
+		}
+	})
+}
+
+func (d *depot) expectPlan(r tariff, parts ...string) {
+	d.t.Helper()
+	plan := d.plan(d.release(r))
+	for _, part := range parts {
+		if !strings.Contains(plan, part) {
+			d.t.Errorf("the plan lacks %q:\n%s", part, plan)
+		}
+	}
+}
+
+func TestCheckReplaysEventsWithoutAJournal(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.must(d.deploy(0, d.release(tariff{}.asVersion05()), false))
+		for _, stream := range []string{"a", "b", "c"} {
+			d.command(0, stream, "open", nil)
+		}
+		time.Sleep(3 * time.Second)
+		for range maxReplayInMemory/500 + 1 {
+			d.command(0, "a", "step", 500)
+		}
+		d.command(0, "b", "step", nil)
+		d.losesResponses.Store(true)
+		d.command(0, "d", "open", nil)
+
+		d.expectPlan(tariff{from: 1}, "status 1", "call charge would be repeated for the past events of streams that have had it (2, as in stream", "timer remind would be repeated")
+		d.expectPlan(tariff{from: 1, guarded: true}, "status 0", "stored outcomes of call charge match none that the release would have started (3, as")
+		d.expectPlan(tariff{stride: 1}, "status 0", `call charge starts for past events (1, as in stream "d")`, "wait for them before you deploy", "rollback: limited")
+		if err := d.deploy(0, d.release(tariff{from: 1}), true); err == nil || !strings.Contains(err.Error(), `c.AllowRepeat("charge")`) || d.repeated() != nil {
+			d.t.Fatalf("the release exits with %v, and has repeated %v", err, d.repeated())
+		}
+		d.must(d.deploy(0, d.release(tariff{from: 1, declare: func(c *Entity[parcel]) { c.AllowRepeat("charge"); c.AllowRepeat("remind") }}), true))
+		if d.settle(); len(d.repeated()) != 4 {
+			d.t.Errorf("the release that allows it has repeated %v", d.repeated())
+		}
+	})
+}

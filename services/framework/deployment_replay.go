@@ -1,0 +1,176 @@
+package framework
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/state"
+)
+
+// maxReplayInMemory is the length of a partition from which its replay gets a database on disk.
+const maxReplayInMemory = 4096
+
+var (
+	// effectTraces has what a replay has found out, by stream and effect.
+	effectTraces = state.NewLocalTable[effectTrace]("trace")
+	// possibleCalls has the call that each event would have started, by stream and key. The outcomes
+	// that version 0.5 has written name only their key.
+	possibleCalls = state.NewLocalTable[string]("possible")
+)
+
+type effectTrace struct {
+	Stored    bool   // an event records the effect, or has its outcome
+	Outcome   string // the key of the last outcome
+	IsOpen    bool   // the fold has not asked for that key so far
+	Unmatched int64  // outcomes for which it has not
+}
+
+// A historyReplay folds one partition of an entity's topic with a new release, and neither decides nor calls.
+type historyReplay struct {
+	core    *Core
+	effects []string        // that the probes ask about, including those that the release lacks
+	records []client.Record // the batch that is being folded
+	folded  map[string][2]occurrence
+}
+
+// replay adds the facts of one partition to the probes. read passes its records to a function.
+func (n *inspection) replay(partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
+	database, remove, err := n.openScratch(partition.end.Events())
+	if err != nil {
+		return fmt.Errorf("the check needs a directory for the state of one partition: %w", err)
+	}
+	defer func() { err = errors.Join(err, remove()) }()
+	d := n.definition
+	decoder, _ := d.decoder(d.Topic)
+	h := &historyReplay{folded: map[string][2]occurrence{}}
+	for _, p := range probes {
+		if p.Effect != "" && !slices.Contains(h.effects, p.Effect) {
+			h.effects = append(h.effects, p.Effect)
+		}
+	}
+	fold := d.foldFor(func(effect string, own, next occurrence) { h.folded[effect] = [2]occurrence{own, next} })
+	d.Partitioned, d.Fold = nil, func(tx *state.Tx, e event.StoredEvent) error {
+		clear(h.folded)
+		err := fold(tx, e)
+		h.trace(tx, &e)
+		return err
+	}
+	h.core = &Core{definition: d, database: database, decoders: map[string]event.Decoder{d.Topic: decoder}}
+	if _, err := h.core.dropUnread(n.shared.DroppedEvents(func(string) string { return partition.id })); err != nil {
+		return err
+	}
+	err = read(func(r *client.Record) error {
+		if h.records = append(h.records, *r); len(h.records) < maxFoldRecords {
+			return nil
+		}
+		return h.flush()
+	})
+	if err = cmp.Or(err, h.flush()); err != nil {
+		return err
+	}
+	return h.count(probes)
+}
+
+// openScratch returns an empty database for a number of records, and the function that removes it.
+func (s *survey) openScratch(records int64) (_ *state.Database, remove func() error, err error) {
+	if records < maxReplayInMemory {
+		return state.NewScratch(), func() error { return nil }, nil
+	}
+	config := state.Config{FS: s.data.FS, Dir: filepath.Join(s.data.Dir, ".check"), Logger: s.logger}
+	if s.strict || config.Dir == ".check" {
+		config.FS = state.OSFS()
+		if config.Dir, err = os.MkdirTemp("", "stela-plan-"); err != nil {
+			return nil, nil, fmt.Errorf("%w; set TMPDIR", err)
+		}
+	} else if config.FS == nil {
+		config.FS = state.OSFS()
+	}
+	database, err := state.OpenNext(config)
+	return database, func() error { return errors.Join(database.Close(), config.FS.RemoveAll(config.Dir)) }, err
+}
+
+func (h *historyReplay) flush() error {
+	defer func() { h.records = h.records[:0] }()
+	return h.core.Fold(h.records)
+}
+
+// trace notes the outcomes in an event that has just been folded, and whether the fold knows their keys.
+func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
+	i, _ := slices.BinarySearchFunc(h.records, e.Offset, func(r client.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
+	origin, _ := h.records[i].Header("ce_" + originAttribute)
+	responding, _ := possibleCalls.Get(tx, e.Stream, e.Causation)
+	for _, effect := range h.effects {
+		ended, recorded := readJournal(e.Effects, effect)
+		own, next, outcome := h.folded[effect][0], h.folded[effect][1], occurrence{e.Causation, true}
+		before, _ := effectTraces.Get(tx, e.Stream, effect)
+		t := before
+		if e.Causation != t.Outcome && (ended == outcome || recorded == outcome || responding == effect || strings.Replace(string(origin), "-", ":", 1) == effect) {
+			if t.Outcome, t.IsOpen = e.Causation, own.key != e.Causation; t.IsOpen {
+				t.Unmatched++
+			}
+		}
+		if t.IsOpen && next.key == t.Outcome {
+			t.IsOpen, t.Unmatched = false, t.Unmatched-1
+		}
+		if t.Stored = t.Stored || t.Outcome != "" || ended.exists() || recorded.exists(); t != before {
+			effectTraces.Put(tx, t, e.Stream, effect)
+		}
+		if isCall(effect) && !recorded.exists() {
+			possibleCalls.Put(tx, effect, e.Stream, callKey(h.core.definition.StoredName(), effect, e))
+		}
+	}
+}
+
+func isCall(effect string) bool { return strings.HasPrefix(effect, deploy.Call.Effect("")) }
+
+// count adds what the replay has found to the probes.
+func (h *historyReplay) count(probes []*deploy.Probe) error {
+	tx := h.core.database.Begin()
+	defer tx.Discard()
+	add := func(fact deploy.Fact, effect, stream string, count int64) {
+		for _, p := range probes {
+			if p.Fact == fact && p.Effect == effect && count > 0 {
+				p.Add(count, stream)
+			}
+		}
+	}
+	for key, t := range effectTraces.Scan(tx) {
+		add(deploy.Stored, key[1], key[0], 1)
+		add(deploy.Unmatched, key[1], key[0], t.Unmatched)
+	}
+	parked := map[string]bool{}
+	for p := range allParked(tx, state.ParkedEvents) {
+		stream := string(p.Record().Key)
+		add(deploy.Parked, "", stream, 1)
+		parked[stream] = true
+	}
+	for stream, effect := range allUnrecorded(tx) {
+		if parked[stream] { // Its outcome may be among the parked events.
+			continue
+		}
+		t, _ := effectTraces.Get(tx, stream, effect)
+		if add(deploy.Starts, effect, stream, 1); t.Unmatched > 0 {
+			add(deploy.RepeatsUnmatched, effect, stream, 1)
+		}
+		if t.Unmatched > 0 || t.Stored && isCall(effect) || t.Outcome != "" && h.isDue(tx, stream, effect) {
+			add(deploy.Repeats, effect, stream, 1)
+		}
+	}
+	return tx.Err()
+}
+
+func (h *historyReplay) isDue(tx *state.Tx, stream, effect string) bool {
+	d := &h.core.definition
+	return slices.ContainsFunc(d.timers, func(s schedule) bool {
+		return d.firstNames.effect(deploy.Timer, s.name) == effect && d.timersOf(tx, stream)[s.name].At.Add(s.delay).Before(time.Now())
+	})
+}

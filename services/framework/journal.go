@@ -1,0 +1,250 @@
+package framework
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/state"
+)
+
+// Calls and timers are derived by folding, so another release may derive them at other events, and thus with other
+// keys. Each event therefore records those that its writer's state asks for after it, and those that it has ended:
+//
+//	ce_effects: call:charge=KEY,done,ended timer:remind=KEY
+//
+// A fold takes these keys and outcomes in place of its own. For the code that has written the events the two agree,
+// so its rows equal those of version 0.5, which ignores the attribute.
+const (
+	journalAttribute = "effects"
+	maxJournalBytes  = 4 << 10 // the log's limit for an attribute
+)
+
+// unrecorded has a row for each pending call or timer that no event records, because a refold or another release's event
+// has started it. Its key is the stream, unrecordedPart and the effect. It shares the table of the commands' results, since
+// version 0.5 cannot divide a state with a table that it does not know.
+var unrecorded = commandResults
+
+const unrecordedPart = "unrecorded"
+
+func isUnrecorded(tx *state.Tx, stream, effect string) bool {
+	_, found := unrecorded.Get(tx, stream, unrecordedPart, effect)
+	return found
+}
+
+// allUnrecorded yields the stream and the effect of each such row.
+func allUnrecorded(tx *state.Tx) iter.Seq2[string, string] {
+	return func(yield func(stream, effect string) bool) {
+		for key := range unrecorded.Scan(tx) {
+			if len(key) == 3 && !yield(key[0], key[2]) {
+				return
+			}
+		}
+	}
+}
+
+// An occurrence is one call, or one setting of a timer. The zero value stands for none.
+type occurrence struct {
+	key  string
+	done bool // the call has its outcome, or the timer has fired
+}
+
+// skipped takes the place of an occurrence that FromNowOn has left out.
+var skipped = occurrence{done: true}
+
+func (o occurrence) exists() bool { return o != occurrence{} }
+
+// readJournal returns what an event's attribute says about one effect, such as "call:charge".
+func readJournal(text, effect string) (ended, current occurrence) {
+	for entry := range strings.FieldsSeq(text) {
+		if name, value, _ := strings.Cut(entry, "="); name == effect {
+			key, flags, _ := strings.Cut(value, ",")
+			if o := (occurrence{key, strings.Contains(flags, "done")}); strings.Contains(flags, "ended") {
+				ended = o
+			} else {
+				current = o
+			}
+		}
+	}
+	return ended, current
+}
+
+// An unclaimed occurrence is a recorded one that the state does not ask for. If the state does so later, it gets
+// this one, unless that is spent.
+type unclaimed struct {
+	Key   string `json:"key"`
+	Done  bool   `json:"done,omitempty"`
+	Ended bool   `json:"ended,omitempty"` // its writer has stopped asking for it
+	// Request is what this release would have sent, or the due time of a Timer. It is "" if that says nothing.
+	Request string `json:"request,omitempty"`
+	// Superseded says that the state has had this occurrence before, or that its request has changed after the end.
+	Superseded bool `json:"superseded,omitempty"`
+}
+
+// follow applies the rule of a Call: a pending one keeps its key, and another request after its end is another call.
+func (u *unclaimed) follow(isOutcome bool, request string) {
+	if u.Done = u.Done || isOutcome; !u.Done && !u.Ended {
+		u.Request = request
+	} else if u.Request != "" && u.Request != request {
+		u.Superseded = true
+	}
+}
+
+func (u *unclaimed) isSpent() bool { return u.Superseded && (u.Done || u.Ended) }
+
+// A journal reconciles the calls and timers of one stream with one event.
+type journal struct {
+	tx        *state.Tx
+	stream    string
+	text      string  // the event's attribute
+	draft     *[]byte // gets the attribute if the event is not stored yet; else nil
+	unclaimed map[string]unclaimed
+	fromNow   []string
+	observe   func(effect string, own, next occurrence) // may be nil
+}
+
+// An effectStep is the fold of one event for one call or timer.
+type effectStep struct {
+	*journal
+	effect          string
+	ended, recorded occurrence
+	// staysDone says that a pending occurrence in the log does not replace a finished one. A timer would fire at once.
+	staysDone bool
+}
+
+func (j *journal) step(effect string) effectStep {
+	ended, recorded := readJournal(j.text, effect)
+	return effectStep{journal: j, effect: effect, ended: ended, recorded: recorded}
+}
+
+func (j *journal) put(effect string, u unclaimed) {
+	if j.unclaimed == nil {
+		j.unclaimed = map[string]unclaimed{}
+	}
+	j.unclaimed[effect] = u
+}
+
+// keepEnded keeps the occurrence that the event ends, for a state that has none. It precedes the fold, which may change the request.
+func (s effectStep) keepEnded(request func() string) {
+	if !s.ended.exists() {
+		return
+	}
+	u := s.unclaimed[s.effect]
+	if u.Key != s.ended.key {
+		u = unclaimed{Key: s.ended.key, Request: request()}
+	}
+	u.Done, u.Ended = s.ended.done, true
+	s.put(s.effect, u)
+}
+
+// resume returns the state's occurrence as the event leaves it.
+func (s effectStep) resume(own occurrence) occurrence {
+	if own.exists() && s.ended.exists() && (s.ended.done || !own.done) {
+		return s.ended
+	}
+	return own
+}
+
+// settle returns the occurrence that counts after the event. own is the result of resume, and next is what the fold
+// alone has derived from it. isOutcome reports whether the event is the outcome of a key.
+func (s effectStep) settle(own, next occurrence, isOutcome func(key string) bool, request func() string) occurrence {
+	u, isKept := s.unclaimed[s.effect]
+	if !next.exists() && s.recorded.exists() {
+		if isKept = true; u.Key != s.recorded.key {
+			u = unclaimed{Key: s.recorded.key, Request: request()}
+		}
+		u.Done, u.Superseded = s.recorded.done, u.Superseded || own.key == u.Key
+	}
+	if isKept {
+		u.follow(isOutcome(u.Key), request())
+		if s.unclaimed = deleteKey(s.unclaimed, s.effect); !next.exists() && (!u.Superseded || !u.Ended) {
+			s.put(s.effect, u)
+		}
+	}
+	isUnknown := false
+	switch {
+	case !next.exists():
+	case s.recorded.exists():
+		if hasHappened := next.done && next != skipped; s.recorded.done || !hasHappened || next.key != s.recorded.key && !s.staysDone {
+			next = s.recorded
+		}
+	case next.key == own.key:
+	case isKept && !u.isSpent():
+		next = occurrence{u.Key, u.Done}
+	case s.draft == nil && own.key == "" && slices.Contains(s.fromNow, s.effect):
+		next = skipped
+	default:
+		isUnknown = true
+	}
+	s.record(own, next, isUnknown)
+	return next
+}
+
+// record writes the entries of a draft. For a stored event, it notes whether the log knows the pending occurrence.
+func (s effectStep) record(own, next occurrence, isUnknown bool) {
+	switch {
+	case s.draft != nil:
+		if own.key != next.key {
+			s.write(own, ",ended")
+		}
+		s.write(next, "")
+	case isUnknown:
+		unrecorded.Put(s.tx, "", s.stream, unrecordedPart, s.effect)
+	case own.key != "" && (next != own || next.done || s.recorded.exists()) && isUnrecorded(s.tx, s.stream, s.effect):
+		unrecorded.Delete(s.tx, s.stream, unrecordedPart, s.effect)
+	}
+	if s.observe != nil {
+		s.observe(s.effect, own, next)
+	}
+}
+
+func (s effectStep) write(o occurrence, flags string) {
+	if o.key == "" {
+		return
+	}
+	if o.done {
+		flags = ",done" + flags
+	}
+	text := *s.draft
+	if len(text) > 0 {
+		text = append(text, ' ')
+	}
+	if text = append(text, s.effect+"="+o.key+flags...); len(text) <= maxJournalBytes {
+		*s.draft = text
+	}
+}
+
+// FromNowOn makes a call or a timer leave out the past, so that a new welcome mail does not go to every old customer.
+// It applies to a stream once a release that has it appends the event that makes its condition true, or that sets
+// or moves the timer. Keep the line for good.
+func (c *Entity[S]) FromNowOn(name string) {
+	c.checkEffect("FromNowOn", name)
+	c.fromNow = append(c.fromNow, name)
+}
+
+// AllowRepeat lets a release start a call or a timer for the past events of streams that have had it before.
+// Delete the line once it has been deployed.
+func (c *Entity[S]) AllowRepeat(name string) {
+	c.checkEffect("AllowRepeat", name)
+	c.repeats = append(c.repeats, name)
+}
+
+func (c *Entity[S]) checkEffect(method, name string) {
+	if len(c.effectNames([]string{name})) == 0 {
+		mistake("%s comes after the Call, Timer or Timeout with the name %q", method, name)
+	}
+}
+
+// effectNames returns the stored names of the calls and timers that are declared under these names.
+func (c *Entity[S]) effectNames(names []string) (effects []string) {
+	for _, name := range names {
+		if c.callNamed(name) != nil {
+			effects = append(effects, c.firstNames.effect(deploy.Call, name))
+		}
+		if slices.ContainsFunc(c.timers, func(t timer[S]) bool { return t.name == name }) {
+			effects = append(effects, c.firstNames.effect(deploy.Timer, name))
+		}
+	}
+	return effects
+}
