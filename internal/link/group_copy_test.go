@@ -305,3 +305,19 @@ func TestQueueRepeatsNothingIfTheWorkersHaveFinished(t *testing.T) {
 		m.to.wantOffsets("workers", "jobs,0,1")
 	})
 }
+
+func TestGroupGetsTheSourcesProgressOnceItHasLeftStela(t *testing.T) {
+	testMove(t, func(m *move) {
+		m.from.create("orders")
+		m.from.write("orders", "abcdefgh")
+		m.from.commit("billing", "orders", 2)
+		m.run()
+		leave := m.to.join("billing", "orders")
+		m.from.commit("billing", "orders", 6)
+		settle()
+		m.to.wantOffsets("billing", "orders,0,2")
+		leave()
+		settle()
+		m.to.wantOffsets("billing", "orders,0,6")
+	})
+}

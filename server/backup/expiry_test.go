@@ -37,3 +37,15 @@ func TestErasureOutlivesTheChainsThatBeganBeforeIt(t *testing.T) {
 		}
 	}
 }
+
+func TestChainExpiresOnceItsSuccessorCoversTheRetention(t *testing.T) {
+	old := head{Cluster: "a", Continuous: true, First: minute(0), Updated: minute(10), Newest: &Point{Time: minute(10)}}
+	// After an outage of the backup, only the old chain can restore the times from minute 10 to 30.
+	successor := head{Cluster: "a", Continuous: true, First: minute(30), Updated: minute(50), Newest: &Point{Time: minute(50)}}
+	all := map[string]head{"old": old, "successor": successor}
+	for limit, want := range map[int]bool{5: false, 20: false, 31: true} {
+		if got := isExpired(old, all, "a", minute(limit)); got != want {
+			t.Errorf("with a retention back to minute %d, the chain has expired: %t", limit, got)
+		}
+	}
+}

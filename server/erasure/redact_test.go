@@ -118,3 +118,18 @@ func TestRedactionsLargerThanTheEvents(t *testing.T) {
 		t.Errorf("a run that cannot fit: %v", err)
 	}
 }
+
+func TestEventRightAfterAnErasureIsKept(t *testing.T) {
+	b := record.NewBuilder()
+	b.Add(100, []byte("ann"), []byte("secret"), nil)
+	b.Add(100, []byte("ann"), []byte("later"), nil)
+	stored, err := b.AppendBatch(nil, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newRedactor(1<<20, map[string]record.Offset{"ann": 1})
+	got, _, err := s.redactRun(stored, 1<<20)
+	if err != nil || bytes.Contains(got, []byte("secret")) || !bytes.Contains(got, []byte("later")) {
+		t.Errorf("got %q: %v", describe(t, s, got), err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 func TestLastSequenceWraps(t *testing.T) {
@@ -36,5 +37,20 @@ func TestStateRoundTrip(t *testing.T) {
 		if _, err := ParseState(p.Append(nil)[:cut]); !errors.Is(err, record.ErrCorrupt) {
 			t.Errorf("%d bytes: %v", cut, err)
 		}
+	}
+}
+
+func TestNewEpochStartsAgainAndFencesTheOldOne(t *testing.T) {
+	var p State
+	p.Push(0, Batch{First: 0, Last: 4, Base: 10})
+	p.Push(1, Batch{First: 0, Last: 1, Base: 15})
+	if base, isRepeat, err := p.Check(1, 0, 1); base != 15 || !isRepeat || err != nil {
+		t.Errorf("a retry: offset %d, repeated %t, %v", base, isRepeat, err)
+	}
+	if _, isRepeat, err := p.Check(1, 2, 4); isRepeat || err != nil {
+		t.Errorf("the next batch: repeated %t, %v", isRepeat, err)
+	}
+	if _, _, err := p.Check(0, 5, 5); !errors.Is(err, apierr.ErrInvalidProducerEpoch) {
+		t.Errorf("a batch of the old epoch: %v", err)
 	}
 }

@@ -1,0 +1,39 @@
+package framework
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+func TestTimersFireOnTime(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.must(d.deploy(0, d.release(tariff{}), false))
+		for _, stream := range []string{"a", "b", "c"} {
+			d.command(0, stream, "open", nil)
+			time.Sleep(300 * time.Millisecond)
+		}
+		time.Sleep(2 * time.Second)
+
+		opened, fired := map[string]time.Time{}, 0
+		end, err := d.log.EndOffsets(d.t.Context(), "parcels")
+		d.must(err)
+		d.must(d.log.Replay(d.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+			switch eventType, _ := r.Header("ce_type"); string(eventType) {
+			case "opened":
+				opened[string(r.Key)] = r.Time
+			case "reminded":
+				fired++
+				// Records have their times in whole milliseconds.
+				if late := r.Time.Sub(opened[string(r.Key)]) - time.Second; late < -time.Millisecond || late > 100*time.Millisecond {
+					d.t.Errorf("the timer of %s fired %v after its time", r.Key, late)
+				}
+			}
+			return nil
+		}}))
+		if fired != 3 {
+			d.t.Errorf("%d of 3 timers have fired", fired)
+		}
+	})
+}
