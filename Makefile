@@ -7,10 +7,11 @@ SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# Everything is compiled as it is shipped, and therefore only once. With -trimpath, clones in
-# different directories also share the build cache. Only debuggers need DWARF, which takes long to
-# write. One tag removes gRPC's trace pages, whose templates make the linker keep every method. The
-# other removes gonum's image formats, because the benchmark draws only SVG.
+# Everything is compiled as it is shipped, so only the packages that the tag synctests affects are
+# compiled twice. With -trimpath, clones in different directories also share the build cache.
+# Only debuggers need DWARF, which takes long to write. One tag removes gRPC's trace pages, whose
+# templates make the linker keep every method. The other removes gonum's image formats, because the
+# benchmark draws only SVG.
 BUILDFLAGS         := -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace,minimal
 export CGO_ENABLED := 0
 export GOFLAGS     += $(BUILDFLAGS)

@@ -16,8 +16,8 @@ import (
 )
 
 // A take-over lists the former cluster as superseded in the registry, which all nodes of the new cluster get.
-// They tell each node of that cluster that dials them. Such a node is then fenced: it stores a mark, stops,
-// and does not start again. It keeps its data, which may have writes that the new cluster lacks.
+// When a node of the former cluster dials one of them, the response says so. That node is then fenced: it stores
+// a mark, stops, and does not start again. It keeps its data, which may have writes that the new cluster lacks.
 //
 // A node is fenced only by the response from an address at which it expects a peer. It is never fenced by a
 // caller, so a drill on a copy at another address cannot stop it.
@@ -130,8 +130,8 @@ func (n *Node) hasSuperseded(cluster [16]byte) bool {
 
 // fencingResponse responds to a greeting or an application from a superseded cluster.
 //
-// Release 0.5.0 knows no fence. It does exit at its start if it is told that it runs elsewhere already, and
-// prints that place, so the place carries the real reason.
+// Release 0.5.0 has no fence, but exits at its start if RunsAt is set, and prints that field. RunsAt therefore
+// carries the reason.
 func (n *Node) fencingResponse() []byte {
 	cluster, _ := n.Cluster()
 	const reason = "has taken over from this node's cluster: keep this directory, which may have writes that the new cluster lacks"

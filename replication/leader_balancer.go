@@ -36,8 +36,8 @@ type balancer struct {
 
 	// The fields below belong to runMembership.
 	since    time.Time // when the imbalance was first seen; zero if there is none
-	measured time.Time // when the load last was
-	restless time.Time // when that was last too high for a calm node
+	measured time.Time // when the load was last measured
+	restless time.Time // when the load was last too high for a calm node
 }
 
 // start begins the first period of measuring. A node that has just started is not calm.
@@ -90,7 +90,7 @@ func (n *Node) SpreadLeaders() {
 }
 
 // gather moves a shard to the node that leads the most, if all nodes are calm. A node of an earlier release
-// never is, since it would move the shard back.
+// never counts as calm, since it would move the shard back.
 func (b *balancer) gather(leads map[int32]int, own []*Group) {
 	n := b.node
 	if !b.calm.Load() {

@@ -13,8 +13,7 @@ import (
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// unreadablePause is how long a node takes no shard back after it could not read an entry, which makes a
-// leader give its shard away.
+// A leader that cannot read an entry hands its shard over. unreadablePause is how long it then rejects shards.
 const unreadablePause = time.Minute
 
 var errUnfit = errors.New("this node should not lead now")

@@ -122,7 +122,7 @@ func (w *rivalWatch) currentRivals(withSuperseded bool) (most []int32) {
 }
 
 // rivalError returns an error if this node must give way to another cluster. Once it serves, a single
-// rival does not stop a node that the operator has restored or recovered, or has told of that rival:
+// rival does not stop a node that the operator has restored or recovered, or whose members include that rival:
 // such a rival has no majority, or fails this check at its own start.
 func (w *rivalWatch) rivalError() error {
 	n := w.node

@@ -18,7 +18,7 @@ const (
 	keyStarted      = "Started"  // the group has been started, see startedComplete
 	keyAppended     = "Appended" // the log has contained an entry; see setAppended
 	keyBackfill     = "Backfill" // see backfill: from, through, complete, end u64
-	keyAcknowledged = "Owed"     // term, index u64: the last acknowledged entry that this node has lost, see acknowledged.go
+	keyAcknowledged = "Owed"     // term, index u64: the last acknowledged entry that this node has lost, see stale_directory.go
 	keyInstall      = "Install"  // index, term u64 of a snapshot that is being installed, and the last final entry before it, u64
 	keySoleTerm     = "SoleTerm" // the term in which this node was the only voter and added a second, or 0; see demotion.go
 	stableName      = "vote"     // in the group's directory

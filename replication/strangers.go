@@ -11,7 +11,8 @@ import (
 
 // The first node of a cluster that has grown may have flags that name no other node. If it loses its disk,
 // or gets back a copy from when it was alone, nothing on it tells of the others, and it would acknowledge
-// writes by itself. The others keep dialing it, though, so it listens for them before it serves.
+// writes by itself. The others keep dialing it, though, so it listens for them before it serves. A stranger is such
+// a node, which takes this one for a member of its cluster although this one does not know it.
 
 // strangerWait lets the other nodes dial twice.
 const strangerWait = 2*transport.MaxRedialBackoff + 100*time.Millisecond

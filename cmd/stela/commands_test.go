@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/valyala/fasthttp"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/process"
@@ -306,6 +307,9 @@ func TestClusterUp(t *testing.T) {
 	p := up()
 	if out := said.String(); !strings.Contains(out, "node 1 | ") || !strings.Contains(out, "node 3 | ") {
 		t.Errorf("lines have no prefix: %s", out)
+	}
+	if status, page, err := fasthttp.Get(nil, "http://"+testport.Loopback(ports+3)+"/console/"); status != 200 || !strings.Contains(string(page), "<title>Stela") {
+		t.Errorf("the console has status %d: %v", status, err)
 	}
 	p.Signal(syscall.SIGTERM)
 	if err := p.Err(); err != nil {

@@ -27,7 +27,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends the process at once
 	args := os.Args[1:]
-	if scripts.Known(os.Args[0]) { // started by a link
+	if scripts.Known(os.Args[0]) { // A symlink has the name of one of Kafka's scripts.
 		args = os.Args
 	}
 	status := run(ctx, &cli.Terminal{In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.LookupEnv}, args)

@@ -8,11 +8,12 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
-	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestStreamCommit(t *testing.T) {
-	cluster := testcluster.Embedded(t, 1)
+	t.Parallel()
+	cluster := newTestCluster(t, 1)
+	cluster.StartAll()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	const document = `{"condition": {"failIfEventsMatch": {"items": [{"tags": ["p"]}]}},

@@ -117,8 +117,8 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestFlippedBits flips each bit of each message. None of them may be accepted.
-func TestFlippedBits(t *testing.T) {
+// TestMessageRejectsFlippedBits flips each bit of each message. None of them may be accepted.
+func TestMessageRejectsFlippedBits(t *testing.T) {
 	pool := frame.NewPool(0)
 	for i, b := range samples(t) {
 		for bit := range len(b) * 8 {

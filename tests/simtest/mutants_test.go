@@ -460,7 +460,7 @@ var mutants = []mutant{
 		faults: "node-changes,kill", seeds: 4,
 	},
 	{
-		name: "nodes: a drained node keeps leading", file: "replication/removal.go",
+		name: "nodes: a drained node keeps leading", file: "replication/leader_handover.go",
 		from:   "case state == members.Draining:",
 		to:     "case false && state == members.Draining:",
 		faults: "node-changes,kill", seeds: 10,

@@ -42,8 +42,8 @@ func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client
 	return adm, nil
 }
 
-// ListGroups lists the groups of some types, or of all. It asks every broker, and for a moment the metadata of some nodes names a
-// dead one while that of others does not.
+// ListGroups lists the groups of some types, or of all. It asks every broker, and retries because nodes may
+// briefly still list a dead one.
 func ListGroups(ctx context.Context, adm *kadm.Client, types ...string) (groups kadm.ListedGroups, err error) {
 	err = RetryElection(ctx, func() error {
 		groups, err = adm.ListGroupsByType(ctx, types)
