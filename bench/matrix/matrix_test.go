@@ -168,7 +168,7 @@ func TestUpdateOfThePublishedPage(t *testing.T) {
 		disk.results = append(disk.results, result{figures: []figure{headline("orders lost", counted, lost)}})
 	}
 	page := rewrite(disk)
-	for _, want := range []string{"costs it 1 orders, and the unreplicated baselines 3 to 9.", "Rows `disk`:\n\na new run", "## A disk is lost", "## Cost"} {
+	for _, want := range []string{"loses 1 orders, and the unreplicated baselines lose 3 to 9.", "Rows `disk`:\n\na new run", "## A disk is lost", "## Cost"} {
 		if strings.Count(page, want) != 1 {
 			t.Errorf("the page does not have %q once", want)
 		}
