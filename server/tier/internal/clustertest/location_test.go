@@ -93,7 +93,7 @@ func TestNodeWithoutTheTierHandsOver(t *testing.T) {
 			s.t.Errorf("the mount point has %v", found)
 		}
 		s.mount("share", 1, 2)
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // The balancer waits half a minute after a transfer that has failed.
 		s.wantSlices("share", 12)
 		s.wantHealth(healthy, `"leader":1`)
 	})
