@@ -174,7 +174,7 @@ func (b *bench) skipReason(r *run) string {
 		return notSupported
 	case r.config.Kind == KindLink && r.peer.Name != peerStela:
 		return notSupported
-	case slices.Contains([]string{KindTiering, KindColdStream, KindColdReplay}, r.config.Kind) && r.peer.Name != peerStela && r.peer.Name != peerKafka:
+	case slices.Contains([]string{KindTiering, KindColdStream, KindColdReplay, KindDistance}, r.config.Kind) && r.peer.Name != peerStela && r.peer.Name != peerKafka:
 		return notSupported
 	case len(r.peer.TopicConfigs) > 0 && (r.config.NeedsOwnCluster() || r.config.Kind == KindCatchUp || r.config.Kind == KindCompact):
 		return sameProcesses

@@ -19,14 +19,20 @@ type clusterInstance struct {
 	warmBytes int64            // bytes of values that were produced to warm it up
 	warmPeers map[string]int64 // the same by peer, since peers differ in topic configs
 
-	writeRatio float64 // the FigureWriteRatio of its mixed history, if it has one
+	writeRatio float64    // the FigureWriteRatio of its mixed history, if it has one
+	geography  *geography // nil unless its nodes are in regions
 }
 
 // prepare creates a cluster in a directory of its own. Its nodes are not started yet.
 func (b *bench) prepare(ctx context.Context, peer *Peer, nodes int) (*clusterInstance, error) {
+	return b.prepareIn(ctx, peer, nodes, nil)
+}
+
+// prepareIn is prepare for nodes in regions. The cluster closes the geography.
+func (b *bench) prepareIn(ctx context.Context, peer *Peer, nodes int, g *geography) (*clusterInstance, error) {
 	b.serial++
 	name := fmt.Sprintf("%s-%d-%d", peer.System.Name(), os.Getpid(), b.serial)
-	instance := &clusterInstance{system: peer.System.Name(), dir: filepath.Join(b.Data, name), warmPeers: map[string]int64{}}
+	instance := &clusterInstance{system: peer.System.Name(), dir: filepath.Join(b.Data, name), warmPeers: map[string]int64{}, geography: g}
 	if err := os.MkdirAll(instance.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make a directory for %s: %w", peer.Name, err)
 	}
@@ -34,7 +40,7 @@ func (b *bench) prepare(ctx context.Context, peer *Peer, nodes int) (*clusterIns
 	if instance.log, err = os.Create(filepath.Join(b.Out, logsFolder, name+".log")); err != nil {
 		return nil, fmt.Errorf("make a log for %s: %w", peer.Name, err)
 	}
-	if instance.Cluster, err = peer.System.Prepare(ctx, Layout{Dir: instance.dir, Nodes: nodes, Port: b.Port}); err != nil {
+	if instance.Cluster, err = peer.System.Prepare(ctx, Layout{Dir: instance.dir, Nodes: nodes, Port: b.Port, geography: g}); err != nil {
 		instance.close()
 		return nil, fmt.Errorf("prepare %s: %w", peer.Name, err)
 	}
@@ -46,6 +52,7 @@ func (instance *clusterInstance) close() {
 	if instance.Cluster != nil {
 		instance.Stop()
 	}
+	instance.geography.close()
 	_ = instance.log.Close()       // The log is only for information.
 	_ = os.RemoveAll(instance.dir) // If it fails, the files remain in Settings.Data.
 }

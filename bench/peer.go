@@ -64,6 +64,8 @@ type Layout struct {
 	Dir   string // an empty directory
 	Nodes int    // 1 or 3
 	Port  int    // the first port to try
+
+	geography *geography // nil unless the nodes are in regions
 }
 
 // A Cluster has the nodes of one system, running or not.

@@ -63,7 +63,7 @@ func (k *Kafka) Prepare(ctx context.Context, layout Layout) (*Cluster, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find Java: %w", err)
 	}
-	first, err := process.FreePorts(host, layout.Port, 2*layout.Nodes)
+	first, err := process.FreePorts(host, layout.Port, 3*layout.Nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -81,6 +81,11 @@ func (k *Kafka) Prepare(ctx context.Context, layout Layout) (*Cluster, error) {
 	}
 	for number := 1; number <= layout.Nodes; number++ {
 		node := kafkaNode{Number: number, Nodes: layout.Nodes, Port: first, Dir: filepath.Join(dir, "node-"+strconv.Itoa(number)), Certs: certs}
+		if layout.geography != nil {
+			if node.Relay, err = layout.geography.relay(node.replication()); err != nil {
+				return nil, err
+			}
+		}
 		if err := os.MkdirAll(node.Dir, 0o755); err != nil {
 			return nil, fmt.Errorf("make a directory for a broker: %w", err)
 		}
@@ -125,9 +130,10 @@ func clusterID() string {
 type kafkaNode struct {
 	Number int
 	Nodes  int
-	Port   int // the first node's port for clients, followed by those of the others and then by the controllers' ports
+	Port   int // the first node's port for clients, followed by those of the others and then by the ports of the controllers and for replication
 	Dir    string
 	Certs  string // directory with certificates; empty: no TLS
+	Relay  string // the address at which the other brokers reach this one; empty: that for clients
 }
 
 func (n kafkaNode) file() string { return filepath.Join(n.Dir, "server.properties") }
@@ -138,6 +144,8 @@ func (n kafkaNode) address(number int) string {
 }
 
 func (n kafkaNode) controller(number int) string { return n.address(n.Nodes + number) }
+
+func (n kafkaNode) replication() string { return n.address(2*n.Nodes + n.Number) }
 
 // properties returns the broker's configuration. It differs from Kafka's defaults in three points: everything has three replicas, of which
 // two must have a record; topics are not created automatically; and the files of deleted topics are
@@ -152,15 +160,23 @@ func (n kafkaNode) properties() string {
 	if n.Certs != "" {
 		protocol = "SSL"
 	}
+	listeners := protocol + "://" + n.address(n.Number)
+	advertised, protocols, between := listeners, protocol+":"+protocol, protocol
+	if n.Relay != "" {
+		between = "REPLICATION"
+		listeners += "," + between + "://" + n.replication()
+		advertised += "," + between + "://" + n.Relay
+		protocols += "," + between + ":" + protocol
+	}
 	properties := [][2]string{
 		{"process.roles", "broker,controller"},
 		{"node.id", strconv.Itoa(n.Number)},
 		{"controller.quorum.voters", strings.Join(voters, ",")},
-		{"listeners", protocol + "://" + n.address(n.Number) + ",CONTROLLER://" + n.controller(n.Number)},
-		{"advertised.listeners", protocol + "://" + n.address(n.Number)},
+		{"listeners", listeners + ",CONTROLLER://" + n.controller(n.Number)},
+		{"advertised.listeners", advertised},
 		{"controller.listener.names", "CONTROLLER"},
-		{"listener.security.protocol.map", "CONTROLLER:PLAINTEXT," + protocol + ":" + protocol},
-		{"inter.broker.listener.name", protocol},
+		{"listener.security.protocol.map", "CONTROLLER:PLAINTEXT," + protocols},
+		{"inter.broker.listener.name", between},
 		{"log.dirs", n.data()},
 		{"default.replication.factor", replicas},
 		{"min.insync.replicas", inSync},

@@ -19,6 +19,7 @@ var preset = []struct {
 }{
 	// A workload with its own clusters stops the shared ones, so it runs before their warm-up.
 	{"failover", []string{peerKafka}},
+	{"distance", []string{peerKafka}},
 	{"light-orders", []string{peerBaseline}},
 	{"continuous-backup", nil},
 	{"mixed-reads", []string{peerBaseline, peerKafka}},

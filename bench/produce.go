@@ -62,6 +62,9 @@ func newProducer(c *Cluster, topic string, config Config, more ...kgo.Opt) (*pro
 
 func (p *producer) Close() { p.kafka.Close() }
 
+// seed gives the producer its own sequence of keys.
+func (p *producer) seed(n uint64) { p.random = rand.New(rand.NewPCG(n, 0)) }
+
 // Stop makes Run send no more records.
 func (p *producer) Stop() { p.stopped.Store(true) }
 

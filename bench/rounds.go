@@ -32,13 +32,14 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 	if b.Quick {
 		next.config = next.config.Quick()
 	}
-	if next.config.Kind == KindMixed && next.pair == next.config.turnsPerPeer(b.Pairs) {
-		defer b.closeShared() // The next workload must not inherit the history.
+	hasSpecialClusters := next.config.Kind == KindMixed || next.config.Kind == KindDistance
+	if hasSpecialClusters && next.pair == next.config.turnsPerPeer(b.Pairs) {
+		defer b.closeShared() // The next workload must not inherit the history or the relays.
 	}
 	if !b.budget.admits(next) {
 		return (&run{bench: b, config: next.config, peer: next.peers[0], pair: next.pair}).fail("", outOfTime)
 	}
-	keepsClusters := next.config.Kind == KindTiering || next.config.Kind == KindMixed // for a warm Kafka, or for their history
+	keepsClusters := next.config.Kind == KindTiering || hasSpecialClusters // for a warm Kafka, or for their history
 	if next.config.NeedsOwnCluster() && (!keepsClusters || next.pair == 1) {
 		b.closeShared() // Their memory and threads would influence the measurement.
 	}

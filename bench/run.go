@@ -26,7 +26,7 @@ type run struct {
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
 	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog,
-		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
+		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance:
 		return true
 	}
 	return false
@@ -79,6 +79,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.withTier(ctx, (*tiered).coldStreams)
 	case KindColdReplay:
 		return r.withTier(ctx, (*tiered).coldReplay, "--spread-leaders", withoutRecentCache)
+	case KindDistance:
+		return r.distance(ctx)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

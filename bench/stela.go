@@ -74,10 +74,6 @@ func (s *Stela) Prepare(_ context.Context, layout Layout) (*Cluster, error) {
 	address := func(kind, node int) string {
 		return net.JoinHostPort(host, strconv.Itoa(first+kind*layout.Nodes+node-1))
 	}
-	var peers []string
-	for node := 1; node <= layout.Nodes; node++ {
-		peers = append(peers, fmt.Sprintf("%d=%s", node, address(2, node)))
-	}
 	cluster, scheme, extra := &Cluster{}, "http", s.Extra
 	var client *http.Client
 	if s.TLS {
@@ -91,7 +87,18 @@ func (s *Stela) Prepare(_ context.Context, layout Layout) (*Cluster, error) {
 		kafka, web := address(0, node), address(1, node)
 		data := filepath.Join(layout.Dir, "node-"+strconv.Itoa(node))
 		args := []string{"serve", "--node", strconv.Itoa(node), "--data", data, "--kafka", kafka, "--http", web}
+		if g := layout.geography; g != nil {
+			args = append(args, "-c", "broker.rack="+g.regions[node-1])
+		}
 		if layout.Nodes > 1 {
+			peers := make([]string, layout.Nodes)
+			for i := range peers {
+				route, err := layout.geography.route(node, i+1, address(2, i+1))
+				if err != nil {
+					return nil, err
+				}
+				peers[i] = fmt.Sprintf("%d=%s", i+1, route)
+			}
 			args = append(args, "--peers", strings.Join(peers, ","), "--data-shards", strconv.Itoa(cmp.Or(s.Shards, layout.Nodes)))
 		}
 		if s.Spread {

@@ -35,6 +35,7 @@ const (
 	KindColdReplay  = "cold-replay" // a consumer of a tiered topic and a download of its objects, at two sizes
 	KindColdStream  = "cold-stream" // reads of streams whose events are in the tier
 	KindTiering     = "tiering"     // one producer, without and with uploads to a tier
+	KindDistance    = "distance"    // many producers, with the nodes in one, two and three regions
 	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
@@ -56,8 +57,8 @@ type Config struct {
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
 	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers or nodes idle, or a fault is observed, for this long
-	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider or the bucket
-	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers, workers, downloads or idle subscribers
+	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider or the bucket; the round trip between regions
+	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append or produce, tailing consumers, workers, downloads or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
 	BusyDisk    bool          `json:"busy_disk,omitempty"`   // another program writes to the disk meanwhile
 	Trials      int           `json:"trials,omitempty"`      // number of faults of each kind, of restarts or of rounds in one run
@@ -157,6 +158,10 @@ func Workloads() []Config {
 		},
 		{Name: "start", ID: "B9", Title: "start to first acknowledgement, one node and three", Kind: KindStart, Nodes: 3, Partitions: 1, Trials: 1},
 		{Name: "failover", ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
+		{
+			Name: "distance", ID: "B30", Title: "2,500 small writes/s from 50 producers, with the nodes 60 ms apart", Kind: KindDistance, Nodes: 3, Partitions: 12,
+			Records: 25_000, Warm: 7_500, RecordBytes: 200, Keys: 1_000, Rate: 2_500, Clients: 50, Delay: 60 * time.Millisecond, Pairs: 3,
+		},
 		{
 			Name: "mixed-reads", ID: "B12m", Title: "reads of two small topics and a busy one that were written together", Kind: KindMixed, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, DataBytes: 25_000 * clicksPerWrite * kilobyteRecord, Limit: 50 * time.Second,
