@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// A headline is a row of the summary that the README shows. The list is fixed, so a row appears
+// A headline is a row of the summary and its chart. The list is fixed, so a row appears
 // whether Stela wins or loses it.
 type headline struct {
 	what            string
@@ -25,13 +25,19 @@ var headlines = []headline{
 	{what: "a steady 20 MB/s, p99, ms", workload: "steady", figure: FigureP99, smallerIsBetter: true},
 	{what: "one record at a time, p50, ms", workload: "one-in-flight", figure: FigureP50, smallerIsBetter: true},
 	{what: "one record at a time, p99, ms", workload: "one-in-flight", figure: FigureP99, smallerIsBetter: true},
+	{what: "one record at a time, p99.9, ms", workload: "one-in-flight", figure: FigureP999, smallerIsBetter: true},
 	{what: "the same on a busy disk, p50, ms", workload: "busy-disk", figure: FigureP50, smallerIsBetter: true},
 	{what: "the same on a busy disk, p99, ms", workload: "busy-disk", figure: FigureP99, smallerIsBetter: true},
+	{what: "small writes across three regions 60 ms apart, p50, ms", workload: "distance", part: partThreeRegions, figure: FigureP50, smallerIsBetter: true},
 	{what: "pause after the leader is killed, s", workload: "failover", part: partKill, figure: FigureGap, smallerIsBetter: true},
 	{what: "reading what was just written, MB/s", workload: "catch-up", part: partMemory, figure: FigureThroughput},
 	{what: "reading beside a producer, MB/s", workload: "catch-up", part: partProducing, figure: FigureThroughput},
 	{what: "reading from a cold disk, MB/s", workload: "catch-up", part: partCold, figure: FigureThroughput},
 	{what: "reading a small topic beside a busy one, cold, records/s", workload: "mixed-reads", part: partSmallCold, figure: FigureRate},
+	{what: "the same for an event store, records/s", workload: "mixed-reads", part: partEventsCold, figure: FigureRate},
+	{what: "reading one partition of a busy topic, cold, MB/s", workload: "mixed-reads", part: partOnePartition, figure: FigureThroughput},
+	{what: "a group whose members are far apart, cold, MB/s", workload: "mixed-reads", part: partGroup, figure: FigureThroughput},
+	{what: "nodes' CPU time per GB for four readers, s", workload: "mixed-reads", part: partFourReaders, figure: FigureServerCPU, smallerIsBetter: true},
 	{what: "conditional appends, records/s", workload: "appends", figure: FigureRate},
 	{what: "first replay (Stela with franz-go), records/s", workload: "appends", part: partReplay, figure: FigureRate},
 	{what: "replay (Stela again, with its Go client), records/s", workload: "appends", part: partGoClient, peerPart: partReplay, figure: FigureRate},
@@ -64,7 +70,7 @@ func (h headline) stats(rows []*row, peer string) summaryStats {
 	return summaryStats{}
 }
 
-// factor returns how many times better Stela is than a peer, or 0. Like a target, it compares turns
+// factor returns how many times better Stela is than a peer, or 0. It compares turns
 // of the same round, because the machine's speed drifts.
 func (h headline) factor(rows []*row, peer string) float64 {
 	own, other := h.row(rows, peerStela), h.row(rows, peer)

@@ -134,9 +134,8 @@ func renderPage(environments []Environment, rows []*row, plotted map[string]stri
 	renderHeadlines(&page, rows, plotted[summaryPlot])
 	renderMachine(&page, newest)
 	renderPeers(&page, environments)
-	renderTargets(&page, rows)
 	for _, config := range configsOf(rows) {
-		fmt.Fprintf(&page, "## %s (%s): %s\n\n", config.Name, config.ID, config.Title)
+		fmt.Fprintf(&page, "## %s: %s\n\n", config.Name, config.Title)
 		if len(environments) > 1 {
 			renderSource(&page, environments, config, rows)
 		}
@@ -179,36 +178,6 @@ func renderPeers(page *bytes.Buffer, environments []Environment) {
 		}
 	}
 	writeTable(page, []string{"peer", "version", "an acknowledged record is"}, cells)
-}
-
-func renderTargets(page *bytes.Buffer, rows []*row) {
-	page.WriteString("## Targets\n\nA ratio compares Stela with the peer in the same turn.\n\n")
-	var cells [][]string
-	for _, t := range targets() {
-		if !slices.ContainsFunc(rows, func(r *row) bool { return r.workload == workloadNamed(t.workload).ID }) {
-			continue
-		}
-		what := strings.TrimSpace(t.part + " " + t.what)
-		if t.peer != "" {
-			what += " against " + label(&row{peer: t.peer, part: t.peerPart})
-		}
-		value, verdict := "", "not measured"
-		if s, ok := t.measure(rows); ok {
-			value, verdict = s.String(), t.verdict(s, rows)
-			if t.worst {
-				value = number(s.max)
-			}
-			if t.isRatio() {
-				value += " x"
-			}
-		}
-		limit := t.formatLimit(t.limit)
-		if t.orDiskShare > 0 {
-			limit += ", or " + t.formatLimit(t.orDiskShare) + " of what the disk has left"
-		}
-		cells = append(cells, []string{t.workload, what, value, limit, t.formatLimit(t.goal), verdict})
-	}
-	writeTable(page, []string{"", "figure", "Stela", "target", "goal", "result"}, cells)
 }
 
 // renderSource says which of several benchmarks has measured a workload.
@@ -351,6 +320,8 @@ func number(x float64) string {
 	}
 	return strconv.FormatFloat(x, 'g', 3, 64)
 }
+
+func formatRatio(x float64) string { return number(x) + "x" }
 
 func writeTable(page *bytes.Buffer, head []string, rows [][]string) {
 	line := func(cells []string) {

@@ -15,6 +15,19 @@ import (
 	"github.com/stela-db/stela/internal/process"
 )
 
+// The names of the peers that the report and the preset refer to.
+const (
+	peerStela     = "stela"
+	peerOneShard  = "stela-1-shard"
+	peerSpread    = "stela-spread"
+	peerBaseline  = "stela-baseline"
+	peerKafka     = "kafka"
+	peerKafkaSync = "kafka-sync"
+	peerNATSSync  = "nats-sync"
+	peerPostgres  = "postgres"
+	peerRabbitMQ  = "rabbitmq"
+)
+
 // A Peer is one system in one configuration, under the name that --peers takes.
 // Exactly one of System and Program is set.
 type Peer struct {

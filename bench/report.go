@@ -46,7 +46,7 @@ func Report(folder, page string) ([]string, error) {
 		if drawing == nil {
 			continue
 		}
-		name := config.ID + ".svg"
+		name := config.Name + ".svg"
 		plotted[config.ID] = plotsFolder + "/" + name
 		if err := write(filepath.Join(plots, name), drawing); err != nil {
 			return written, err

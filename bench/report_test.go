@@ -55,7 +55,7 @@ func someResults() ([]Environment, []Result) {
 
 func TestPage(t *testing.T) {
 	environments, results := someResults()
-	got := string(renderPage(environments, rowsOf(results), map[string]string{"B1": "plots/B1.svg"}))
+	got := string(renderPage(environments, rowsOf(results), map[string]string{"B1": "plots/bulk.svg"}))
 	golden := filepath.Join("testdata", "page.golden")
 	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
@@ -150,7 +150,7 @@ func TestReport(t *testing.T) {
 	if len(written) != 4 {
 		t.Errorf("written: %v, want two plots, a table and the page", written)
 	}
-	plot, err := os.ReadFile(filepath.Join(dir, plotsFolder, "B1.svg"))
+	plot, err := os.ReadFile(filepath.Join(dir, plotsFolder, "bulk.svg"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,46 +193,6 @@ func TestReportOfNothing(t *testing.T) {
 	}
 	if _, err := Report(dir, filepath.Join(dir, "x.md")); err == nil {
 		t.Error("a result without an environment")
-	}
-}
-
-func TestTargetsNameWorkloads(t *testing.T) {
-	for _, target := range targets() {
-		if _, err := WorkloadsNamed([]string{target.workload}); err != nil {
-			t.Error(err)
-		}
-	}
-	rows := rowsOf([]Result{
-		{Workload: "B12", Part: partCold, Peer: peerStela, Figures: Figures{FigureThroughput: 80, FigureColdDisk: 100}},
-		{Workload: "B10", Part: partKill, Peer: peerStela, Figures: Figures{FigureGap: 0.1}},
-		{Workload: "B10", Part: partKill, Peer: peerStela, Figures: Figures{FigureGap: 2}},
-		{Workload: "B10", Part: partKill, Peer: peerStela, Figures: Figures{FigureGap: 0.1}},
-		{Workload: "B1", Peer: peerStela, Pair: 1, Figures: Figures{FigureThroughput: 400}},
-		{Workload: "B12", Part: partProducing, Peer: peerStela, Figures: Figures{FigureThroughput: 50, FigureDiskShare: 0.85}},
-		{Workload: "B12", Part: partProducing, Peer: peerKafka, Figures: Figures{FigureThroughput: 100}},
-		{Workload: "B13", Part: partGoClient, Peer: peerStela, Figures: Figures{FigureRecordCPU: 1}},
-		{Workload: "B13", Part: partFranzGo, Peer: peerBaseline, Figures: Figures{FigureRecordCPU: 2}},
-		{Workload: "B7w", Peer: peerStela, Pair: 1, Figures: Figures{FigureThroughput: 200}},
-	})
-	for _, test := range []struct {
-		target target
-		want   string
-	}{
-		{target{workload: "B12", part: partCold, figure: FigureThroughput, of: FigureColdDisk, limit: 0.9}, "**missed** by 11.1 %"},
-		{target{workload: "B12", part: partCold, figure: FigureThroughput, of: FigureColdDisk, limit: 0.7, goal: 0.8}, "goal reached"},
-		{target{workload: "B10", part: partKill, figure: FigureGap, smallerIsBetter: true, limit: 0.4, goal: 0.05}, "met"},
-		{target{workload: "B10", part: partKill, figure: FigureGap, smallerIsBetter: true, worst: true, limit: 1.6}, "**missed** by 25 %"},
-		{target{workload: "B10", part: partKill, figure: FigureGap, goal: 1}, "goal not reached"},
-		{target{workload: "catch-up", part: partProducing, figure: FigureThroughput, peer: peerKafka, limit: 1, orDiskShare: 0.8}, "met only by 0.85x of what the disk has left"},
-		{target{workload: "catch-up", part: partProducing, figure: FigureThroughput, peer: peerKafka, limit: 1, orDiskShare: 0.9}, "**missed** by 50 %"},
-		{target{workload: "appends", part: partGoClient, figure: FigureRecordCPU, peer: peerBaseline, peerPart: partFranzGo, smallerIsBetter: true, limit: 0.6}, "met"},
-		{target{workload: "bulk", figure: FigureThroughput}, "reported"},
-		{target{workload: "B7w", figure: FigureThroughput, base: "B1", limit: 0.4, goal: 0.5}, "goal reached"},
-	} {
-		s, ok := test.target.measure(rows)
-		if got := test.target.verdict(s, rows); !ok || got != test.want {
-			t.Errorf("%+v: %q (measured %v), want %q", test.target, got, ok, test.want)
-		}
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,7 +45,7 @@ func TestBenchSmoke(t *testing.T) {
 	}
 }
 
-// Tiny versions of the event store's workloads yield a figure for each of their targets.
+// Tiny versions of the event store's workloads yield their ratios.
 func TestBenchEventStore(t *testing.T) {
 	workloads, err := bench.WorkloadsNamed([]string{"B17", "B18"})
 	if err != nil {
@@ -56,7 +55,7 @@ func TestBenchEventStore(t *testing.T) {
 		w := &workloads[i]
 		w.Nodes, w.Records, w.Warm, w.Clients, w.Keys, w.Streams, w.Limit = 1, 200, 10, 4, 100, 3000, 0
 	}
-	folder := t.TempDir()
+	folder, ratios := t.TempDir(), map[string]bool{}
 	err = bench.Run(t.Context(), bench.Settings{
 		Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
 		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
@@ -64,17 +63,14 @@ func TestBenchEventStore(t *testing.T) {
 			if r.Failed != "" {
 				t.Error(bench.Summary(r))
 			}
+			if r.Figures[bench.FigurePageRatio] > 0 || r.Figures[bench.FigurePlainRatio] > 0 {
+				ratios[r.Part] = true
+			}
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := filepath.Join(folder, "RESULTS.md")
-	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
-	text, err := os.ReadFile(page)
-	// Only Linux has the figure for idle subscribers.
-	if missing := regexp.MustCompile(`\| large-store .*not measured`).FindAll(text, -1); err != nil || missing != nil {
-		t.Errorf("%q, %v", missing, err)
+	// One ratio is that of the pages. Each of two tag conditions has one in the empty and one in the full store.
+	if err != nil || len(ratios) != 5 {
+		t.Errorf("the parts with a ratio are %v: %v", ratios, err)
 	}
 }
 
@@ -106,7 +102,7 @@ func TestBenchQueues(t *testing.T) {
 	}
 }
 
-// Tiny versions of the backup workloads write their copies, clean up, and yield the ratios of speed.
+// Tiny versions of the backup workloads write their copies, clean up, and yield a speed for each part.
 func TestBenchBackup(t *testing.T) {
 	workloads, err := bench.WorkloadsNamed([]string{"backup", "continuous-backup"})
 	if err != nil {
@@ -116,27 +112,23 @@ func TestBenchBackup(t *testing.T) {
 		w := &workloads[i]
 		w.Nodes, w.Records, w.Warm, w.DataBytes = 1, 2000, 100, 20_000_000
 	}
-	folder := t.TempDir()
+	folder, parts := t.TempDir(), 0
 	err = bench.Run(t.Context(), bench.Settings{
 		Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
 		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
 		Finished: func(r bench.Result) {
-			if r.Failed != "" || r.Config.Kind == bench.KindBackup && r.Figures[bench.FigureSizeRatio] < 1 {
+			parts++
+			if r.Figures[bench.FigureThroughput] <= 0 || r.Config.Kind == bench.KindBackup && r.Figures[bench.FigureSizeRatio] < 1 {
 				t.Error(bench.Summary(r))
 			}
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
+	// Three commands run at two sizes, and the producer runs without and with a backup.
+	if err != nil || parts != 3*2+2 {
+		t.Fatalf("%d parts: %v", parts, err)
 	}
 	if left, err := os.ReadDir(filepath.Join(folder, "data")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v %v", left, err)
-	}
-	page := filepath.Join(folder, "RESULTS.md")
-	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
-	text, err := os.ReadFile(page)
-	if ratios := regexp.MustCompile(`(MB/s|p99) against stela, [\w ]+ \| [\d.]+ x`).FindAll(text, -1); err != nil || len(ratios) != 3 {
-		t.Errorf("the ratios are %q: %v\n%s", ratios, err, text)
 	}
 }
 
@@ -271,5 +263,32 @@ func TestBenchMixedReads(t *testing.T) {
 	// Creating a topic writes a record to each of its 12 partitions.
 	if want := []int{52, 52, 52, 41, 492, 4 * 492}; err != nil || !slices.Equal(records, want) {
 		t.Errorf("the parts counted %v records, want %v: %v", records, want, err)
+	}
+}
+
+// A tiny version of the workload with regions measures each of its parts.
+func TestBenchDistance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts three clusters")
+	}
+	workloads, err := bench.WorkloadsNamed([]string{"distance"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &workloads[0]
+	w.Records, w.Warm, w.Clients, w.Rate, w.Delay = 400, 20, 2, 200, 10*time.Millisecond
+	folder, p50 := t.TempDir(), map[string]float64{}
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 9),
+		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) {
+			if p50[r.Part] = r.Figures[bench.FigureP50]; p50[r.Part] <= 0 || r.Figures[bench.FigureErrors] > 0 {
+				t.Error(bench.Summary(r))
+			}
+		},
+	})
+	// However fast the machine is, no write in three regions can beat the round trip.
+	if err != nil || len(p50) != 3 || p50["three regions"] < float64(w.Delay.Milliseconds()) {
+		t.Errorf("the medians in milliseconds are %v: %v", p50, err)
 	}
 }

@@ -16,8 +16,8 @@ func newBenchReport(g *cli.Globals) *cobra.Command {
 		Use:   "report",
 		Short: "Generate a report, a CSV file and plots from the results",
 		Long: `Generate a Markdown report from the results in --out, showing each workload's
-newest results and which targets were met. It starts with a summary chart and
-table. A CSV file and the SVG plots are written to plots/ beside --page.`,
+newest results. It starts with a summary chart and table. A CSV file and the
+SVG plots are written to plots/ beside --page.`,
 		Example: `  stela bench report
   stela bench report --out /tmp/results --page /tmp/results/RESULTS.md`,
 		Args: cobra.NoArgs,
