@@ -77,6 +77,13 @@
 // leaders must return to leader.racks and hold no election (region_leaders.go). The scenario "regions-load" checks the
 // latency, a new disk, a drain, a silent region and a join at 3,000 entries a second (region_load.go).
 //
+// In the scenario "take-over", the home region is lost or cut off, and its standby takes over (take_over.go). The standby
+// may lose its power before, during the installation of a snapshot, or during the take-over.
+//
+//   - It has every write that was acknowledged earlier than its reported lag, and no finished erasure is undone.
+//   - A quick recovery leaves the same rows as a full one (take_over_rows.go).
+//   - The old nodes stop whenever they return, stay down and keep their records. The new cluster keeps running.
+//
 // The scenario "link" migrates topics from a second cluster with transactions, compaction, trims and power failures
 // (link.go). Links are killed and doubled, the target has the faults above, and promotions come at random times.
 //

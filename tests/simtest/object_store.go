@@ -42,8 +42,9 @@ var errStore = errors.New("the object store has failed")
 
 // An objectStore is a bucket in memory.
 type objectStore struct {
-	grace  time.Duration // of the nodes that start with this tier
-	mounts sync.Map      // the *objectStore that a host sees in place of this one
+	grace   time.Duration // of the nodes that start with this tier
+	instant bool          // Its requests take no time.
+	mounts  sync.Map      // the *objectStore that a host sees in place of this one
 
 	mu        sync.Mutex // guards the fields below
 	objects   map[string][]byte
@@ -180,6 +181,8 @@ func (c storeClient) drawFate() fate {
 	defer s.mu.Unlock()
 	f := fate{delay: time.Duration(s.random.Int64N(int64(20 * time.Millisecond)))}
 	switch {
+	case s.instant:
+		f.delay = 0
 	case c.process != nil && c.process.hasExited(), s.fault == storeDown, s.fault == storeCutOff && s.cutOff == c.host:
 		f.fails, f.lost = true, true
 	case s.fault == storeHangs:

@@ -1,0 +1,47 @@
+package simtest
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestTakeOver is one seed in which a standby takes over.
+func TestTakeOver(t *testing.T) {
+	needSynctests(t)
+	if r := runSeed(t.Context(), mustExecutable(t), 1, withTakeOver, hangsAfter); len(r.Violations) > 0 {
+		t.Errorf("%s\nevents:\n  %s", strings.Join(r.Violations, "\n"), strings.Join(r.Events, "\n  "))
+	}
+}
+
+var takeOverMutants = []mutant{
+	{
+		name: "take-over: a running node ignores the fence", file: "replication/fence.go",
+		from:   "if !f.heeds(peer, responder) {",
+		to:     "if f != nil {",
+		faults: withTakeOver, seeds: 6,
+	},
+	{
+		name: "take-over: a fenced node forgets it", file: "replication/fence.go",
+		from:   "config.FS.PathJoin(config.Dir, fenceName), b))",
+		to:     `config.FS.PathJoin(config.Dir, "other"), b))`,
+		faults: withTakeOver, seeds: 2,
+	},
+	{
+		name: "take-over: the new node gives way to the old ones", file: "replication/rivals.go",
+		from:   "w.currentRivals(false)",
+		to:     "w.currentRivals(true)",
+		faults: withTakeOver, seeds: 12,
+	},
+	{
+		name: "take-over: a quick recovery ignores the newest runs", file: "server/recovery/truncate.go",
+		from:   "row.HighWatermark = max(row.HighWatermark, last.Last+1)",
+		to:     "row.HighWatermark = min(row.HighWatermark, last.Last+1)",
+		faults: withTakeOver, seeds: 2,
+	},
+	{
+		name: "take-over: a quick recovery ignores transactions", file: "server/recovery/transactions.go",
+		from:   "r.TrustsIndex && !r.hasTransactional && len(c.states)+len(c.suspects) == 0",
+		to:     "r.TrustsIndex",
+		faults: withTakeOver, seeds: 20,
+	},
+}
