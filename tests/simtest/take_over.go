@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"regexp"
@@ -24,7 +25,10 @@ const withTakeOver = "take-over"
 // fencedWithin is how long an old node may run while it can reach the new cluster.
 const fencedWithin = 10 * time.Second
 
-var lagMetric = regexp.MustCompile(`stela_raft_follower_lag_(entries|seconds)\{node="(\d+)",shard="(\d+)"\} (\S+)\n`)
+var (
+	lagInSeconds = regexp.MustCompile(`stela_raft_follower_lag_seconds\{node="(\d+)"\} (\S+)\n`)
+	lagInEntries = regexp.MustCompile(`stela_raft_follower_lag_entries\{node="(\d+)",shard="(\d+)"\} (\S+)\n`)
+)
 
 // A takeOverRun loses the home region of a cluster, lets its standby take over, and brings the region back.
 type takeOverRun struct {
@@ -193,11 +197,21 @@ func (t *takeOverRun) observeLag(ctx context.Context) {
 		if m.server == nil {
 			continue
 		}
-		for _, match := range lagMetric.FindAllStringSubmatch(t.work.scrape(ctx, m.id), -1) {
-			unit, node, shard := match[1], match[2], match[3]
-			lag, _ := strconv.ParseFloat(match[4], 64) // A wrong 0 fails the check.
-			covered := asked.Add(-time.Duration(lag * float64(time.Second)))
-			if node == fmt.Sprint(t.standby) && (unit == "seconds" || lag == 0) && covered.After(t.covered[shard]) {
+		metrics, behind := t.work.scrape(ctx, m.id), math.Inf(1)
+		for _, match := range lagInSeconds.FindAllStringSubmatch(metrics, -1) {
+			if match[1] == fmt.Sprint(t.standby) {
+				behind, _ = strconv.ParseFloat(match[2], 64) // A wrong 0 fails the check.
+			}
+		}
+		for _, match := range lagInEntries.FindAllStringSubmatch(metrics, -1) { // These are the shards that the node leads.
+			node, shard, seconds := match[1], match[2], behind
+			if match[3] == "0" {
+				seconds = 0
+			}
+			if node != fmt.Sprint(t.standby) || math.IsInf(seconds, 1) {
+				continue
+			}
+			if covered := asked.Add(-time.Duration(seconds * float64(time.Second))); covered.After(t.covered[shard]) {
 				t.covered[shard] = covered
 			}
 		}
