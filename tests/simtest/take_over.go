@@ -85,6 +85,11 @@ func (t *takeOverRun) serve(ctx context.Context) error {
 	if err := errors.Join(c.AwaitQuiescence(), t.work.Create(ctx)); err != nil {
 		return err
 	}
+	if t.pinsLeaders() {
+		if err := t.pinLeaders(ctx, homeRegion); err != nil {
+			return err
+		}
+	}
 	if t.random.IntN(2) == 0 {
 		t.work.Start(3, 2)
 	} else {
