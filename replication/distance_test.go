@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication/transport"
 )
 
 const testRoundTrip = 60 * time.Millisecond
@@ -169,6 +172,35 @@ func TestSnapshotFillsALongLink(t *testing.T) {
 			t.Errorf("%d MB took %v, with %d snapshots", megabytes, took, n.disk.machine(1).restores)
 		}
 	})
+}
+
+// A leader of an earlier release plans no fetches. A wrong plan must do no harm either.
+func TestSnapshotFromADistantLeaderWithoutAGoodPlan(t *testing.T) {
+	wrongPlan := func(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+		from := binary.LittleEndian.Uint64(request[1:])
+		return binary.LittleEndian.AppendUint64(slices.Clone(request[1:9]), from+15), nil
+	}
+	for _, plan := range []transport.Handler{nil, wrongPlan} {
+		inBubble(t, func(t *testing.T) {
+			c := newRegions(t, "aab", testRoundTrip, smallWindow)
+			c.prepare = func(n *testNode) { n.node.endpoint.Handle(kinds.CallPlanFetches, false, plan) }
+			for _, number := range []int32{2, 1} {
+				c.nodes[number].stop()
+				c.nodes[number].start()
+			}
+			c.prefer(1, 2)
+			c.awaitLeaders(1, 2)
+			want := c.fill(1, "after", 20, c.large(1, "text", 30, nil))
+			c.agree(1, want)
+			n := c.nodes[3]
+			n.stop()
+			n.wipe()
+			n.start()
+			if c.agree(1, want); n.disk.machine(1).restores == 0 {
+				t.Error("no snapshot was installed")
+			}
+		})
+	}
 }
 
 func TestDistantNodeTakesACutAtTheFirstAttempt(t *testing.T) {
