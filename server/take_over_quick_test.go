@@ -3,6 +3,8 @@ package server
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -12,7 +14,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/crashdisk"
@@ -115,6 +119,23 @@ func TestTakeOverOfAnIncompleteDirectoryIsFull(t *testing.T) {
 		c.check()
 		wantNoStart(t, c.config(1), fenced)
 	})
+}
+
+// The other nodes have deleted a slice while this one was away for longer than the tier's grace period.
+func TestTakeOverWithAMissingSliceIsFull(t *testing.T) {
+	data, cold := t.TempDir(), t.TempDir()
+	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
+	})
+	config := RecoverConfig{Data: data, Tier: Tier{Store: blob.Directory(cold)}, TakeOver: &TakeOver{}}
+	if found, err := Recover(config); err != nil || !found.Quick {
+		t.Fatalf("with all slices: %+v, %v", found, err)
+	}
+	objects, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
+	noError(t, os.Remove(objects[0]))
+	if found, err := Recover(config); err != nil || found.Quick {
+		t.Errorf("without a slice: %+v, %v", found, err)
+	}
 }
 
 // The snapshot ends with the entry that begins a term, which the index does not count, and the Raft log begins after it.

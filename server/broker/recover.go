@@ -18,7 +18,7 @@ type LostRange = recovery.LostRange
 // RecoverOptions are the inputs of Recover.
 type RecoverOptions struct {
 	Cuts  []string // describe what the caller has removed from a damaged log
-	Quick bool     // trusts the index and the tier; see replication.Node.Recover
+	Quick bool     // trusts the index and the contents of the slices; see replication.Node.Recover
 	// TakeOver supersedes the clusters that the node has belonged to, and those in Supersedes.
 	TakeOver   bool
 	Supersedes []string
@@ -36,7 +36,9 @@ func Recover(b *Broker, options RecoverOptions) (*replication.Recovery, *recover
 			return err
 		}
 		var lostSlices map[record.Shard][]layout.Slice
-		if !options.Quick {
+		if options.Quick {
+			err = b.checkTierIsWhole()
+		} else {
 			lostSlices, err = b.tier.FindLost(context.Background())
 		}
 		if b.salvages = false; err != nil {
@@ -64,6 +66,15 @@ func Recover(b *Broker, options RecoverOptions) (*replication.Recovery, *recover
 		return nil, nil, fmt.Errorf("recover: %w", err)
 	}
 	return found, report, nil
+}
+
+// checkTierIsWhole asks for a full recovery if a slice is missing. The other nodes delete slices while this one is away.
+func (b *Broker) checkTierIsWhole() error {
+	whole, err := b.tier.ListsAll(context.Background())
+	if err == nil && !whole {
+		return replication.ErrNotWhole
+	}
+	return err
 }
 
 // formerClusters returns the IDs that the cluster has had before a recovery. They include those from earlier
