@@ -17,6 +17,7 @@ type observations struct {
 	leaderRacks     []string
 	advice          Diagnosis // from Setup.Advice, without a status
 	retentionPaused bool
+	demanding       []string // the topics whose min.insync.replicas exceeds the number of nodes, sorted
 }
 
 // A check looks for one kind of problem. The health has no other source of problems, and the metrics have
@@ -42,6 +43,7 @@ func (o *observations) checks() []check {
 		all = append(all, check{c.name, Degraded, func() (string, string) { return o.findNodes(c.problem, c.nextStep) }})
 	}
 	return append(all,
+		check{"too-few-nodes", Degraded, o.findDemandingTopics},
 		check{"retention-paused", Degraded, o.findPausedRetention},
 		// The cluster works as well as before, and the leaders return by themselves.
 		check{"leaders-away", Healthy, o.findLeaderOutsideRacks},
@@ -155,6 +157,7 @@ func (o *observations) findLostMajority() (summary, nextStep string) {
 		}
 	}
 	clause, nextStep := o.describeUnreachable(false)
+	nextStep += " If they are lost with their disks or their region, see 'stela recover --help'."
 	return when(missing > 0 && 2*missing >= voters, clause+", so this node has no majority and takes no writes."), nextStep
 }
 
@@ -163,6 +166,7 @@ func (o *observations) findUnreachableNodes() (summary, nextStep string) {
 	if clause == "" {
 		clause, _ = o.describeUnreachable(true)
 		nextStep = "Start each such node with an empty directory, since one from before a recovery or a restore belongs to another cluster. " +
+			"Move the old directory away first, because it may have writes that this cluster lacks. " +
 			"To do without a node, run 'stela cluster remove'."
 	} else if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == members.Joining }); i >= 0 {
 		nextStep += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", o.nodes[i].Node)
@@ -186,6 +190,18 @@ func (o *observations) findFullLog() (summary, nextStep string) {
 		}
 	}
 	return "", ""
+}
+
+// findDemandingTopics finds what a recovery leaves behind, since no node is missing afterwards.
+func (o *observations) findDemandingTopics() (summary, nextStep string) {
+	if len(o.demanding) == 0 {
+		return "", ""
+	}
+	summary = fmt.Sprintf("Topic %q rejects writes, because its min.insync.replicas exceeds the number of nodes.", o.demanding[0])
+	if len(o.demanding) > 1 {
+		summary += fmt.Sprintf(" In all, %d topics have this problem.", len(o.demanding))
+	}
+	return summary, "Add nodes, or lower min.insync.replicas for the topic or for the cluster."
 }
 
 func (o *observations) findPausedRetention() (summary, nextStep string) {

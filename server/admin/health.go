@@ -57,7 +57,11 @@ func (a *Admin) Health(ctx context.Context) Health {
 	replicas := a.broker.Replicas(ctx)
 	h := Health{Nodes: a.reports(ctx, replicas.Nodes())}
 	partitions := map[record.Shard]int{}
+	var demanding []string
 	for topic := range a.broker.View().Topics() {
+		if topic.Options.MinInsyncEnforced && topic.Options.MinInsyncReplicas > len(h.Nodes) {
+			demanding = append(demanding, topic.Name)
+		}
 		for _, p := range topic.Partitions {
 			partitions[p.Shard]++
 		}
@@ -66,7 +70,8 @@ func (a *Admin) Health(ctx context.Context) Health {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
 	seen := observations{nodes: h.Nodes, shards: h.Shards, racks: a.racks(h.Nodes), retentionPaused: a.broker.View().IsRetentionPaused()}
-	seen.leaderRacks = a.broker.View().LeaderRacks()
+	slices.Sort(demanding)
+	seen.leaderRacks, seen.demanding = a.broker.View().LeaderRacks(), demanding
 	seen.addDistances()
 	seen.advice.Summary, seen.advice.NextStep = a.config.Setup.Advice()
 	h.Diagnosis, h.Problems = seen.diagnose()

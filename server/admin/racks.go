@@ -7,7 +7,8 @@ import (
 )
 
 // findCrowdedRack looks for a rack whose loss the cluster would not survive. It is the last check, so
-// its summary is shown only if all else is well. A rack that leader.racks names has its majority on purpose.
+// its summary is shown only if all else is well. A rack has its majority on purpose if leader.racks names it, or names
+// the only other one, to which the leaders have been moved.
 func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	if len(o.racks) < 3 { // Fewer nodes survive no loss, wherever they are.
 		return "", ""
@@ -15,6 +16,9 @@ func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	nodes := map[string]int{}
 	for _, rack := range o.racks {
 		nodes[rack]++
+	}
+	if len(nodes) == 2 && len(o.leaderRacks) > 0 {
+		return "", ""
 	}
 	for _, rack := range o.racks {
 		if rack != "" && !slices.Contains(o.leaderRacks, rack) && 2*nodes[rack] >= len(o.racks) {

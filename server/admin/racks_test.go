@@ -20,3 +20,10 @@ func TestRackWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestNoRackWarningWhileTheStandbyLeads(t *testing.T) {
+	seen := observations{racks: []string{"east", "east", "west"}, leaderRacks: []string{"west"}}
+	if summary, _ := seen.findCrowdedRack(); summary != "" {
+		t.Error(summary)
+	}
+}
