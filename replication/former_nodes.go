@@ -8,6 +8,7 @@ import (
 	"errors"
 	iofs "io/fs"
 
+	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/replication/transport"
@@ -16,6 +17,38 @@ import (
 // Before a take-over, the command asks the former nodes whether their cluster still works. The registry has no
 // addresses while the nodes are those of the flags, so a running node notes them in a file.
 const addressesName = "addresses" // in the data directory: JSON
+
+// takingOverName is a file with the former nodes' addresses as JSON. It exists from a take-over until the node's
+// first start.
+const takingOverName = "taking-over"
+
+// NoteTakeOver makes the next start ask the former nodes again, if there are any.
+func NoteTakeOver(fs log.FS, dir string, former map[int32]string) error {
+	if len(former) == 0 {
+		return nil
+	}
+	b, _ := json.Marshal(former) // It has only strings and numbers.
+	return writeFile(fs, fs.PathJoin(dir, takingOverName), b)
+}
+
+// ConfirmTakeOver calls check at the first start after NoteTakeOver, and at each start until that succeeds.
+func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) error) error {
+	path := fs.PathJoin(dir, takingOverName)
+	b, err := readFile(fs, path, maxRegistryBytes)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var former map[int32]string
+	_ = json.Unmarshal(b, &former) // A damaged file must not prevent the start.
+	if err := check(former); err != nil {
+		return err
+	}
+	// The file must not return, because a node that has taken writes no longer gives way.
+	return errors.Join(fs.Remove(path), fsync.Dir(fs, dir))
+}
 
 // noteAddresses stores the addresses of the cluster's nodes. The node does not need the file, so a failure is
 // only logged.

@@ -36,6 +36,8 @@ type Recovery struct {
 	// Leftovers are the entries beyond each shard's Raft log that an unfinished installation of a snapshot has
 	// fetched. They stay in the log without being applied, so a rebuild of the state must skip them.
 	Leftovers map[record.Shard][]record.Index
+	// Uncopied are the shards in which the node had no vote yet. It was still copying them, so it may lack records of any age.
+	Uncopied []record.Shard
 }
 
 // ErrNotWhole is returned by a quick recovery of a directory that needs a full one.
@@ -107,6 +109,11 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, quick bool, rep
 			return nil, err
 		}
 	}
+	if result.Cluster && len(result.Lost) == 0 { // Otherwise the configuration with the vote may be lost.
+		if result.Uncopied, err = n.shardsWithoutVote(&identity); err != nil {
+			return nil, err
+		}
+	}
 	for number := range shards {
 		err := n.Group(number).recoverEntries(result)
 		if quick && (err != nil || len(result.Lost) > 0) {
@@ -169,9 +176,27 @@ func (n *Node) wasClustered(identity *identityFile, hasLosses bool) (bool, error
 	return false, nil
 }
 
-// isAlone reports whether this node is the only member in the group's stored configurations: that
-// of the newest snapshot and those after it. The identity only knows the cluster's founders.
-func (g *Group) isAlone(identity *identityFile) (bool, error) {
+// shardsWithoutVote returns the shards whose newest stored configuration gives this node no vote.
+func (n *Node) shardsWithoutVote(identity *identityFile) (found []record.Shard, err error) {
+	for number := range record.Shard(identity.shards() + 1) {
+		stored, err := n.Group(number).storedConfigurations()
+		if err != nil {
+			return nil, err
+		}
+		votes := slices.Contains(identity.members, identity.peer())
+		if len(stored) > 0 {
+			member, _ := findMember(stored[len(stored)-1].Servers, identity.peer())
+			votes = member != nil && member.Suffrage == raft.Voter
+		}
+		if !votes {
+			found = append(found, number)
+		}
+	}
+	return found, nil
+}
+
+// storedConfigurations returns that of the newest snapshot and those after it.
+func (g *Group) storedConfigurations() ([]raft.Configuration, error) {
 	var stored []raft.Configuration
 	var from record.Index
 	if meta := g.snapshots.newest(); meta != nil {
@@ -184,7 +209,17 @@ func (g *Group) isAlone(identity *identityFile) (bool, error) {
 		return nil
 	})
 	if err != nil {
-		return false, fmt.Errorf("read the members of shard %d: %w", g.number, err)
+		return nil, fmt.Errorf("read the members of shard %d: %w", g.number, err)
+	}
+	return stored, nil
+}
+
+// isAlone reports whether this node is the only member in the group's stored configurations. The identity
+// only knows the cluster's founders.
+func (g *Group) isAlone(identity *identityFile) (bool, error) {
+	stored, err := g.storedConfigurations()
+	if err != nil {
+		return false, err
 	}
 	if len(stored) == 0 {
 		return isSoleFounder(identity), nil

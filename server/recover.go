@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
@@ -66,7 +67,9 @@ type Recovery struct {
 	// Ends has the offset of the next record in each partition, by topic. The former cluster may have other
 	// records from there on.
 	Ends map[string][]record.Offset
-	// Quick says that a take-over has found the directory whole, and has not searched the log or the tier for damage.
+	// Newest is the latest timestamp of a record, which tells how old the directory is. It is zero without records.
+	Newest time.Time
+	// Quick says that a take-over has found the directory and the tier whole, and has not searched them for damage.
 	Quick bool
 	// Superseded has the IDs of the clusters whose nodes this one stops, including those of earlier take-overs.
 	Superseded []string
@@ -115,10 +118,11 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 		rehearsal = newRehearsal(false)
 		found, err = rehearsal.run(rehearsal.findDamage)
 	}
+	var former map[int32]string
 	if err == nil && config.TakeOver != nil && len(found.Superseded) > 0 {
-		var addresses map[int32]string
-		if addresses, err = replication.ReadAddresses(fs, dir); err == nil {
-			err = takeOverCheck{config.TakeOver, identity.Node, found.Superseded, config.Logger}.run(context.Background(), addresses)
+		if former, err = replication.ReadAddresses(fs, dir); err == nil {
+			check := takeOverCheck{config.TakeOver, identity.Node, found.Superseded, config.Logger, adviceForCommand}
+			err = cmp.Or(check.run(context.Background(), former), checkCopied(identity.Node, found.Uncopied))
 		}
 	}
 	if err != nil && !strings.Contains(err.Error(), unchanged) {
@@ -129,6 +133,9 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 	}
 	r := &recoveringNode{stoppedNode: newStoppedNode(fs, dir, identity, config.Logger), config: config, quick: rehearsal.quick, cutDir: fs.PathJoin(dir, "log", log.CutName)}
 	found, err = r.run(func(*log.Log) ([]record.Position, error) { return rehearsal.damage, nil })
+	if err == nil {
+		err = replication.NoteTakeOver(fs, dir, former)
+	}
 	if err != nil && r.hasBegun {
 		err = &unfinishedError{dir, err}
 	}
@@ -249,6 +256,7 @@ func (r *Recovery) add(found *replication.Recovery, report *recovery.Report) {
 		})
 	}), report.Records...)
 	r.Transactions = append(r.Transactions, report.Transactions...)
+	r.Uncopied, r.Newest = append(r.Uncopied, found.Uncopied...), report.Newest
 	r.UnknownPartitions = max(r.UnknownPartitions, report.UnknownPartitions)
 }
 

@@ -71,7 +71,7 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	var supersedes []string
 	if config.TakeOver != nil {
 		supersedes = from.RelatedClusters()
-		check := takeOverCheck{config.TakeOver, cmp.Or(config.Node, DefaultNode), supersedes, cmp.Or(config.Logger, slog.New(slog.DiscardHandler))}
+		check := takeOverCheck{config.TakeOver, cmp.Or(config.Node, DefaultNode), supersedes, cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), adviceForCommand}
 		if err := check.run(ctx, from.Addresses); err != nil {
 			return nil, err
 		}
@@ -98,8 +98,10 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	}
 	switch err := r.run(interrupted); {
 	case err == nil:
-		r.releaseTier()
-		return &r.Restored, nil
+		if r.releaseTier(); config.TakeOver != nil {
+			err = replication.NoteTakeOver(fs, dir, from.Addresses)
+		}
+		return &r.Restored, err
 	case isLasting(err):
 		return nil, errors.Join(err, r.abandon())
 	default:

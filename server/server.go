@@ -220,6 +220,9 @@ func (s *Server) openStorage() error {
 	if err != nil {
 		return err
 	}
+	if err := s.confirmTakeOver(known.Superseded); err != nil {
+		return err
+	}
 	peers := known.Addresses(c.peers()) // those that have a copy of the data
 	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == members.Joining })
 	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)

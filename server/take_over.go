@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
 
@@ -22,7 +23,7 @@ const formerNodeTimeout = 2 * time.Second
 
 // TakeOver makes the result of Recover or Restore replace its former cluster. The nodes of that cluster stop
 // with a *FencedError when they find a node of the new one at a peer's address, and keep their data.
-// Nothing is changed if one of them responds and has a leader.
+// Nothing is changed if one of them responds and has a leader. The node's first start fails in that case too.
 type TakeOver struct {
 	// Certs is the node's directory of certificates. It is needed only if a former node responds with TLS.
 	Certs   string
@@ -39,6 +40,32 @@ type takeOverCheck struct {
 	node     int32    // that takes over
 	clusters []string // that it supersedes
 	logger   *slog.Logger
+	advice   string // if the former cluster works
+}
+
+const (
+	adviceForCommand = "stop its nodes to replace it, or leave out --take-over for a drill" + unchanged
+	adviceForStart   = "to call the take-over off, move this node's directory away and start it with --join; " +
+		"to go on with it, stop the former nodes, whose newer writes this node lacks"
+)
+
+// confirmTakeOver repeats the check of a take-over before the node can fence another. A link often returns while
+// the operator is still deciding, and the former cluster then has the only copy of its newer writes.
+func (s *Server) confirmTakeOver(superseded []string) error {
+	c := &s.config
+	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string) error {
+		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network}, c.Node, superseded, s.logger, adviceForStart}
+		return check.run(context.Background(), former)
+	})
+}
+
+// checkCopied keeps a node that was still copying the data from fencing those that have it.
+func checkCopied(node int32, uncopied []record.Shard) error {
+	if len(uncopied) == 0 {
+		return nil
+	}
+	return fmt.Errorf("node %d had not finished copying the shards %v, so it may lack records of any age; restore a backup with --take-over instead, "+
+		"or accept that loss by running this command first without --take-over and then with it", node, uncopied)
 }
 
 // run asks the nodes at some cluster addresses.
@@ -74,8 +101,7 @@ func (c takeOverCheck) ask(ctx context.Context, node int32, address string) erro
 		}
 	}
 	if err == nil && hasLeader && slices.Contains(c.clusters, cluster) {
-		return fmt.Errorf("the cluster still works, since node %d at %s has a leader; stop its nodes to replace it, or leave out --take-over for a drill%s",
-			node, address, unchanged)
+		return fmt.Errorf("the cluster still works, since node %d at %s has a leader; %s", node, address, c.advice)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/backup"
 )
 
@@ -122,6 +125,89 @@ func TestTakeOverStopsNodesThatWereCutOff(t *testing.T) {
 	})
 }
 
+// The link returns between the command and the start, and the home region has gone on working.
+func TestAbandonedTakeOverDoesNotStopTheCluster(t *testing.T) {
+	eachCase(t, clustersToReplace, func(t *testing.T, cluster func(*testing.T) *trio) {
+		c := cluster(t)
+		c.isolate("n3", 1, 2)
+		c.stopNode(3)
+		time.Sleep(10 * time.Second)
+		c.takeOver(3)
+		c.pipes.UnblockAll()
+		for range 2 {
+			wantNoStart(t, c.config(3), "to call the take-over off")
+		}
+		c.wantRunning()
+		produce(t, c.leading(), "t", "production")
+
+		c.stop() // The operator goes on after all. Only the first start gives way.
+		c.start(3)
+		c.stopNode(3)
+		c.start(1)
+		c.start(2)
+		c.ready()
+		c.start(3)
+		c.wantFenced(1, 2)
+	})
+}
+
+func TestTakeOverIsRefusedWhileTheNodeStillCopies(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTrioWithSpare(t)
+		for range 8 {
+			produce(t, c.leading(), "t", strings.Repeat("x", 500<<10))
+		}
+		c.stopNode(3)
+		for _, host := range []string{"n1", "n2"} {
+			c.pipes.SetLink(host, "n3", network.Link{RoundTrip: time.Millisecond, BytesPerSecond: 100 << 10, BufferBytes: 64 << 10})
+		}
+		c.disks[3] = vfs.NewMem()
+		c.start(3)
+		time.Sleep(10 * time.Second)
+		c.isolate("n3", 1, 2)
+		c.stop()
+		config := RecoverConfig{Data: DefaultData, Storage: c.disks[3], Accept: true, TakeOver: c.takeOverAt("n3")}
+		_, err := Recover(config)
+		wantErrorText(t, err, "had not finished copying")
+
+		// The operator follows the message.
+		config.TakeOver = nil
+		if found, err := Recover(config); err != nil || !slices.Contains(found.Uncopied, 1) {
+			t.Fatalf("%+v, %v", found, err)
+		}
+		if found := c.takeOver(3); len(found.Superseded) != 1 {
+			t.Errorf("the take-over has found %+v", found)
+		}
+	})
+}
+
+func TestTakeOverTellsTheAgeOfTheData(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, written := newTrioWithSpare(t), time.Now()
+		c.stop()
+		time.Sleep(time.Hour)
+		if newest := c.takeOver(3).Newest; written.Sub(newest).Abs() > 10*time.Second {
+			t.Errorf("the newest record is from %v, want %v", newest, written)
+		}
+	})
+}
+
+func TestHealthNamesTopicsThatNeedMoreNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTrioWithSpare(t)
+		c.stop()
+		c.takeOver(3)
+		c.also(func(config *Config) {
+			config.Peers, config.Cluster, config.BrokerConfigs = nil, "n3:1", map[string]string{"min.insync.replicas": "2"}
+		})
+		c.start(3)
+		c.ready()
+		if h := c.nodes[3].admin.Health(t.Context()); h.Status != admin.Degraded || !strings.HasPrefix(h.Summary, `Topic "t" rejects writes`) {
+			t.Errorf("the health is %+v", h.Diagnosis)
+		}
+	})
+}
+
 // The old nodes return between the command and the start of the new node, or afterwards.
 func TestTakeOverStopsNodesThatRestart(t *testing.T) {
 	eachCase(t, clustersToReplace, func(t *testing.T, cluster func(*testing.T) *trio) {
@@ -165,8 +251,8 @@ func TestTakeOverAfterAnOrdinaryRecovery(t *testing.T) {
 		wantNoStart(t, c.config(3), "--take-over")
 		c.isolate("n3", 1, 2)
 		c.takeOver(3)
-		c.pipes.UnblockAll()
 		c.start(3)
+		c.pipes.UnblockAll()
 		c.wantFenced(1, 2)
 		c.ready()
 		c.check()
@@ -222,11 +308,11 @@ func TestDrillDoesNotStopProduction(t *testing.T) {
 		if _, err := Recover(RecoverConfig{Data: DefaultData, Storage: config.Storage, Accept: true, TakeOver: c.takeOverAt("copy")}); err != nil {
 			t.Fatal(err)
 		}
-		c.pipes.UnblockAll()
 		if c.move(&config, "copy:1"); config.Peers != nil {
 			config.Peers[3] = "copy:1"
 		}
 		drill := open(t, config)
+		c.pipes.UnblockAll()
 		defer closeNode(t, drill)
 		c.wantRunning()
 		c.also(func(config *Config) { config.Join = append(config.Join, "copy:1") }) // Only a member's address counts.
@@ -264,6 +350,9 @@ func TestRestoreTakesOver(t *testing.T) {
 				config.Peers, config.Cluster, config.Backup = nil, "n3:1", Backup{}
 			}
 		})
+		c.pipes.UnblockAll()
+		wantNoStart(t, c.config(3), stillWorks)
+		c.isolate("n3", 1, 2)
 		c.start(3)
 		c.pipes.UnblockAll()
 		c.wantFenced(1, 2)
@@ -278,9 +367,11 @@ func TestHealthNamesAFormerNodeThatKeepsRunning(t *testing.T) {
 		c := newTrioWithSpare(t)
 		c.stop()
 		c.takeOver(3)
+		c.isolate("n3", 1, 2)
 		c.start(1)
 		c.start(2)
 		c.start(3)
+		c.pipes.UnblockAll()
 		time.Sleep(10 * time.Second)
 		if h := c.nodes[3].admin.Health(t.Context()); !strings.Contains(h.Summary, "another cluster") || len(c.nodes[3].failed) > 0 {
 			t.Errorf("the health is %+v, with %d failures", h.Diagnosis, len(c.nodes[3].failed))

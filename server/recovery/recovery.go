@@ -17,6 +17,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
@@ -67,6 +68,8 @@ type Report struct {
 	UnknownPartitions int
 	// Ends has the offset at which the new history begins in each partition, by topic.
 	Ends map[string][]record.Offset
+	// Newest is the latest timestamp of a record, or zero.
+	Newest time.Time
 }
 
 // A LostRange holds the records of a partition from offset From up to, but not including, To.

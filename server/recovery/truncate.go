@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
@@ -100,6 +101,10 @@ func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id re
 	last, _, err := r.Index.LastRun(id)
 	if err != nil {
 		return err
+	}
+	// A producer's clock may be ahead, which would hide the directory's age for good.
+	if stamp := time.UnixMilli(last.MaxTimestamp); last.MaxTimestamp > 0 && stamp.After(r.Newest) && time.Until(stamp) < time.Minute {
+		r.Newest = stamp
 	}
 	next, end := max(row.HighWatermark, last.Last+1), row.LogStart
 	if len(kept) > 0 {

@@ -1,6 +1,7 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime/debug"
@@ -111,18 +112,19 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("of cluster", r.Cluster)
 	t.Add("topics", r.Topics)
 	t.Add("size", backups.Bytes(r.Bytes))
-	withTier := ""
+	flags := ""
 	if config.Tier.Store != nil {
-		withTier = " --tier " + shellWord(config.Tier.Location)
+		flags = " --tier " + shellWord(config.Tier.Location)
 		t.Add("in the tier", backups.Bytes(r.ColdBytes))
 	}
 	t.Add("later erasures", r.LaterErasures)
 	if r.TakeOver {
+		flags += " --raft " + cmp.Or(from.Addresses[r.Node], "ADDRESS_OF_AN_OLD_NODE")
 		t.Add("take-over", fmt.Sprintf("the old nodes stop when they reach this node at the --raft address of their node %d, and keep their data; until then they may take writes", r.Node))
 	} else {
 		t.Add("take-over", "no; if this node replaces a cluster whose nodes may return, restore with --take-over, so that they stop instead of this node")
 	}
-	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), withTier))
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.Print(r, t)
 }

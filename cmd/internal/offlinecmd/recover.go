@@ -32,6 +32,7 @@ type recoverReport struct {
 	Corrected         []string             `json:"corrected"` // a subset of Damaged
 	Transactions      []recoverTransaction `json:"transactions"`
 	UnknownPartitions int                  `json:"unknownPartitions"`
+	Newest            time.Time            `json:"newestRecord,omitzero"`
 
 	TakeOver   bool                       `json:"takeOver"`
 	Quick      bool                       `json:"quick"`
@@ -62,13 +63,14 @@ Two situations need this command:
 - A single node does not start because data is missing from its directory.
 - A majority of the disks are lost. The cluster waits, because some records may
   have existed only on those disks. Recover the node with the newest data and
-  start it with its usual flags. Then start the others with empty directories
+  start it at its usual address. Then start the others with empty directories
   and --join with this node's --raft address, and they catch up.
 
 Add --take-over if the other nodes may return, as after the loss of a region.
 They then stop when they find this node at its usual address, and keep their
-data. A take-over is quick if the directory is whole, and is refused while the
-others have a leader. Leave the flag out for a drill on a copy.
+data. A take-over is quick if the directory is whole. It is refused, as is the
+node's first start, while the others have a leader. Leave the flag out for a
+drill on a copy.
 
 The command also lists the transactions that the recovery ends, and the torn
 ones: committed transactions that may have lost some of their records. Except
@@ -129,7 +131,10 @@ func newRecoverReport(data string, found *server.Recovery, accepted bool) recove
 	report := recoverReport{
 		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Damaged: found.Damaged,
 		Corrected: found.Corrected, Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
-		Quick: found.Quick, Superseded: found.Superseded, WasFenced: found.WasFenced,
+		Quick: found.Quick, Superseded: found.Superseded, WasFenced: found.WasFenced, Newest: found.Newest.UTC(),
+	}
+	if len(found.Uncopied) > 0 {
+		report.Missing = append(report.Missing, fmt.Sprintf("what the node had not yet copied of the shards %v", found.Uncopied))
 	}
 	for i := range found.Transactions {
 		report.Transactions = append(report.Transactions, newRecoverTransaction(&found.Transactions[i]))
@@ -157,8 +162,12 @@ func (r *recoverReport) tables() []*command.Table {
 	if r.Cluster {
 		head.Add("other nodes", "records that only they had are lost as well")
 	}
+	if r.Cluster && !r.Newest.IsZero() {
+		head.Add("newest record", fmt.Sprintf("%s, %v ago; a backup or another node may have newer ones",
+			r.Newest.Format(time.RFC3339), max(0, time.Since(r.Newest).Round(time.Second))))
+	}
 	if r.Quick {
-		head.Add("not checked", "the older part of the log, and the tier; the running node searches its log for damage")
+		head.Add("not checked", "the older part of the log, and the contents of the tier; the running node searches its log for damage")
 	}
 	if text := r.takeOver(); text != "" {
 		head.Add("take-over", text)
@@ -202,7 +211,7 @@ func (r *recoverReport) takeOver() string {
 	case r.TakeOver:
 		return "the directory knows no former cluster, so this node stops no other"
 	case r.Cluster && !r.WasFenced:
-		return "no; if the other nodes may return, run this command with --take-over, so that they stop instead of this node"
+		return "no; if this is no drill and the other nodes may return, run this command with --take-over, so that they stop instead of this node"
 	}
 	return ""
 }
@@ -238,9 +247,11 @@ func (r *recoverReport) next() string {
 	case r.fences():
 		return "start this node with --raft at its usual address, without --peers and --join; then others with empty directories and --join to this one"
 	case r.WasFenced:
-		return "start this node on other ports, without --peers, --join and --backup, and read the writes that the new cluster lacks with 'stela consume'"
+		return "move this directory away, start it on other ports without --raft, --peers, --join and --backup, also in a --config file, " +
+			"and read the writes that the new cluster lacks with 'stela consume'"
 	case r.Cluster:
-		return "stop the other nodes; start this node as before, then the others with empty directories and --join to this one"
+		return "for a drill, start this copy on other ports without --raft, --peers, --join and --backup; " +
+			"to replace the cluster, stop the other nodes, start this node as before, then the others with empty directories and --join to this one"
 	}
 	return "start the node"
 }

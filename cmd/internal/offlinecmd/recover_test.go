@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/recovery"
@@ -58,12 +59,17 @@ func TestRecoverListsTransactions(t *testing.T) {
 }
 
 func TestRecoverSaysWhenToTakeOver(t *testing.T) {
+	uncopied := &server.Recovery{}
+	uncopied.Uncopied = append(uncopied.Uncopied, 2)
 	for want, report := range map[string]recoverReport{
 		"run this command with --take-over":           {Cluster: true, Accepted: true},
 		"--accept-loss --take-over' accepts the loss": {Cluster: true, TakeOver: true, Superseded: []string{"a"}},
 		"at its usual address, without --peers":       {Cluster: true, Accepted: true, TakeOver: true, Superseded: []string{"a"}},
 		"this node stops no other":                    {Accepted: true, TakeOver: true},
-		"start this node on other ports":              {Cluster: true, Accepted: true, WasFenced: true},
+		"move this directory away":                    {Cluster: true, Accepted: true, WasFenced: true},
+		"for a drill, start this copy on other ports": {Cluster: true, Accepted: true},
+		"1970-01-01T00:01:00Z, ":                      {Cluster: true, Newest: time.Unix(60, 0).UTC()},
+		"not yet copied of the shards [2]":            newRecoverReport("data", uncopied, false),
 	} {
 		if head := fmt.Sprint(report.tables()[0]); !strings.Contains(head, want) {
 			t.Errorf("%q is missing in %s", want, head)
