@@ -212,7 +212,7 @@ NO_REGISTRY := LEFT OUT: make schemas, which needs SCHEMA_REGISTRY=URL. Decoding
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
 	@$(if $(SCHEMA_REGISTRY),,trap 'echo "$(NO_REGISTRY)"' EXIT;) \
-	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages chart
+	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -254,6 +254,13 @@ sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times th
 sim-link: ## simulate migrations with a link, with new seeds for SIMTIME
 	@$(MAKE) sim FAULTS=link
 	@$(MAKE) sim FAULTS=link SEEDS=2 # It found that retention deleted a copy's first gap right after the promotion.
+
+.PHONY: sim-regions
+sim-regions: ## simulate regions under faults and take-overs, each with new seeds for SIMTIME, and every layout busy and calm
+	@$(MAKE) sim FAULTS=regions
+	@$(MAKE) sim FAULTS=take-over
+	@$(MAKE) sim FAULTS=regions-load SEEDS=1-8
+	@$(MAKE) sim FAULTS=regions-calm SEEDS=1-4
 
 .PHONY: schemas
 schemas: ## decode records of Confluent's serializers with the running registry at SCHEMA_REGISTRY=URL; RECORD=1 renews the fixtures

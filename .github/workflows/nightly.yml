@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [full, race, sim, sim-tier, sim-link, fuzz, clients, browser, vulnerable]
+        target: [full, race, sim, sim-tier, sim-link, sim-regions, fuzz, clients, browser, vulnerable]
     steps:
       - uses: actions/checkout@v6
         with:

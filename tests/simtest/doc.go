@@ -75,7 +75,8 @@
 // With the name "regions", the nodes are in two or three regions that are 60 ms apart, with a limited bandwidth and TCP's
 // buffers (regions.go). A region can also lose its power, go silent, or be cut off from the others. Between the episodes, the
 // leaders must return to leader.racks and hold no election (region_leaders.go). The scenario "regions-load" checks the
-// latency, a new disk, a drain, a silent region and a join at 3,000 entries a second (region_load.go).
+// latency, a new disk, a drain, a silent region, a rolling restart, a join, an erasure and the backup at 3,000 entries a
+// second (region_load.go). In "regions-calm", an hour without faults must pass without an election.
 //
 // In the scenario "take-over", the home region is lost or cut off, and its standby takes over (take_over.go). The standby
 // may lose its power before, during the installation of a snapshot, or during the take-over.

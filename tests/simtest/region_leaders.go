@@ -2,6 +2,7 @@ package simtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/stela-db/stela/server/meta"
 )
+
+// withCalmRegions names the scenario in which a cluster with regions has an hour without faults.
+const withCalmRegions = "regions-calm"
 
 const (
 	// homeWithin is how soon the leaders must return. It includes the pause of a node that could not read an entry.
@@ -92,6 +96,30 @@ func (r *run) idle(ctx context.Context, duration time.Duration) error {
 	calm := time.Until(end)
 	r.Calm += calm
 	return r.expectNoElection(ctx, calm)
+}
+
+// keepRegionsCalm takes its layout from the seed. Its load is light and steady, so the leaders gather once and stay.
+func (r *run) keepRegionsCalm(ctx context.Context) error {
+	layout := layouts[r.Seed%uint64(len(layouts))]
+	r.logEvent("the regions have %v nodes", layout)
+	r.cluster = newRegionalCluster(layout, 3, r.cluster.logger)
+	r.cluster.gathersLeaders = true
+	r.work = r.cluster.NewWorkload(NewHistory(), r.Seed)
+	err := errors.Join(r.cluster.AwaitQuiescence(), r.work.Create(ctx))
+	if err == nil && r.pinsLeaders() {
+		err = r.pinLeaders(ctx, homeRegion)
+	}
+	if err != nil {
+		return err
+	}
+	r.work.startPlain()
+	time.Sleep(balancedWithin)
+	r.Calm += time.Hour
+	err = r.expectNoElection(ctx, time.Hour)
+	r.work.Stop()
+	r.Acks, r.Reads, r.Appends = r.work.history.Counts()
+	r.Violations = append(r.Violations, r.cluster.Problems()...)
+	return errors.Join(err, r.cluster.StopAll())
 }
 
 func (r *run) expectNoElection(ctx context.Context, duration time.Duration) error {

@@ -48,7 +48,7 @@ func (r *run) loadRegions(ctx context.Context) error {
 	l := &regionLoad{run: r, layout: layouts[r.Seed%uint64(len(layouts))], partitions: int32(shards)}
 	r.logEvent("the regions have %v nodes, and %d data shards get %d writes a second", l.layout, shards, rate)
 	r.cluster = newRegionalCluster(l.layout, shards, r.cluster.logger)
-	r.cluster.gathersLeaders = true
+	r.cluster.gathersLeaders, r.backups = true, r.backUp()
 	if err := l.prepare(ctx); err != nil {
 		return err
 	}
@@ -56,7 +56,9 @@ func (r *run) loadRegions(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{l.checkLatency, l.replaceDisk, l.drainHome, l.moveAndReturn, l.loseHome, l.join} {
+	for _, step := range []func(context.Context) error{
+		l.checkLatency, l.replaceDisk, l.drainHome, l.moveAndReturn, l.loseHome, l.restartInTurn, l.join, l.erase, l.checkBackup,
+	} {
 		if err = step(ctx); err != nil {
 			break
 		}
@@ -82,6 +84,9 @@ func (l *regionLoad) prepare(ctx context.Context) error {
 	}
 	return l.work.withKafka(func(c *kgo.Client) error {
 		_, err := kadm.NewClient(c).CreateTopic(ctx, l.partitions, -1, nil, loadTopic)
+		if err == nil {
+			_, err = kadm.NewClient(c).CreateTopic(ctx, 1, -1, map[string]*string{"eventstore.enable": new("true")}, streamTopic)
+		}
 		return err
 	})
 }
@@ -258,6 +263,41 @@ func (l *regionLoad) probe(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// restartInTurn is the part of a rolling upgrade that distance affects.
+func (l *regionLoad) restartInTurn(ctx context.Context) error {
+	for _, m := range l.cluster.machines {
+		if err := errors.Join(l.cluster.Stop(m.id), l.cluster.Boot(m.id)); err != nil {
+			return err
+		}
+		if err := l.awaitReady(fmt.Sprintf("node %d restarts", m.id)); err != nil {
+			return err
+		}
+	}
+	return l.awaitLeaders(ctx, stepWithin, homeRegion)
+}
+
+func (l *regionLoad) erase(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stepWithin)
+	defer cancel()
+	p := &person{stream: "person"}
+	if err := errors.Join(p.write(ctx, l.work, "first"), p.write(ctx, l.work, "second")); err != nil {
+		return err
+	}
+	return p.eraseNow(ctx, l.run, true)
+}
+
+// checkBackup expects a new point while the load goes on.
+func (l *regionLoad) checkBackup(ctx context.Context) error {
+	limited, cancel := context.WithTimeout(ctx, backedUpWithin)
+	defer cancel()
+	since := time.Now()
+	if err := retry(limited, func() error { return l.backups.checkStore(ctx, l.backups.store.copy(), since) }); err != nil {
+		return err
+	}
+	l.logEvent("the backup has a new point")
+	return verifyBackup(ctx, l.backups.store.copy())
 }
 
 func (l *regionLoad) join(ctx context.Context) error {

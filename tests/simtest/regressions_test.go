@@ -34,6 +34,7 @@ var regressions = []struct {
 	{3000000122, "", "a read of the newest match returned an empty page while the tier was slow"},
 	{3000000128, "", "the check of a damaged backup ignored the pause that grows with its objects"},
 	{3000000139, "", "a chain that had lost one list of slices counted as moved away"},
+	{9, withTakeOver, "a quick take-over kept the rows of slices that the home region had deleted"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.

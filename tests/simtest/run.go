@@ -167,7 +167,7 @@ func (r *run) simulate(ctx context.Context, names []string) {
 
 // isScenario reports whether a name selects something that has a cluster of its own and needs no episodes.
 func isScenario(name string) bool {
-	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink, withRegionLoad, withTakeOver}, name) ||
+	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink, withRegionLoad, withCalmRegions, withTakeOver}, name) ||
 		slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
 }
 
@@ -190,6 +190,9 @@ func (r *run) runScenarios(ctx context.Context, names []string) {
 	}
 	if err == nil && slices.Contains(names, withRegionLoad) {
 		err = r.loadRegions(ctx)
+	}
+	if err == nil && slices.Contains(names, withCalmRegions) {
+		err = r.keepRegionsCalm(ctx)
 	}
 	if err == nil && slices.Contains(names, withTakeOver) {
 		err = r.runTakeOver(ctx)

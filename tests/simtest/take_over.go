@@ -30,6 +30,9 @@ var (
 	lagInEntries = regexp.MustCompile(`stela_raft_follower_lag_entries\{node="(\d+)",shard="(\d+)"\} (\S+)\n`)
 )
 
+// errSlicesGone ends a run early. The simulated tier has no grace period, so a standby that was away may rightly report a loss.
+var errSlicesGone = errors.New("slices are gone")
+
 // A takeOverRun loses the home region of a cluster, lets its standby take over, and brings the region back.
 type takeOverRun struct {
 	*run
@@ -39,6 +42,7 @@ type takeOverRun struct {
 	copies    []historyAt          // of what the clients were told, the oldest first
 	covered   map[string]time.Time // by shard; see promised
 	reconnect func()               // ends the isolation of the home region
+	wasAway   bool                 // The standby has missed a minute or more.
 }
 
 type historyAt struct {
@@ -64,7 +68,10 @@ func (r *run) runTakeOver(ctx context.Context) error {
 	t.logEvent("the regions have %v nodes", layout)
 	defer func() { r.Violations = append(r.Violations, c.Problems()...) }()
 	for _, step := range []func(context.Context) error{t.serve, t.loseHome, t.takeOver, t.checkStandby, t.returnHome, t.checkOldData} {
-		if err := step(ctx); err != nil {
+		if err := step(ctx); errors.Is(err, errSlicesGone) {
+			t.count("the standby has missed the deletion of slices")
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
@@ -179,6 +186,7 @@ func (t *takeOverRun) interruptInstallation(ctx context.Context) error {
 	c := t.cluster
 	c.Kill(t.standby)
 	time.Sleep(90 * time.Second)
+	t.wasAway = true
 	t.observeLag(ctx)
 	if err := c.Boot(t.standby); err != nil {
 		return err
@@ -274,6 +282,9 @@ func (t *takeOverRun) takeOver(context.Context) error {
 	found, err := run(disk.StartProcess())
 	if disk.Detach(); err != nil {
 		return err
+	}
+	if len(found.Records) > 0 && c.tier != nil && t.wasAway && !found.Quick {
+		return errSlicesGone
 	}
 	if len(found.Records) > 0 {
 		return fmt.Errorf("the standby has lost no file, and the take-over reports %+v", found.Records)

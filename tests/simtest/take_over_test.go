@@ -21,7 +21,7 @@ var takeOverMutants = []mutant{
 		faults: withTakeOver, seeds: 6,
 	},
 	{
-		name: "take-over: a fenced node forgets it", file: "replication/fence.go",
+		name: "take-over: a fenced node does not keep its mark", file: "replication/fence.go",
 		from:   "config.FS.PathJoin(config.Dir, fenceName), b))",
 		to:     `config.FS.PathJoin(config.Dir, "other"), b))`,
 		faults: withTakeOver, seeds: 2,
@@ -33,7 +33,7 @@ var takeOverMutants = []mutant{
 		faults: withTakeOver, seeds: 12,
 	},
 	{
-		name: "take-over: a quick recovery ignores the newest runs", file: "server/recovery/truncate.go",
+		name: "take-over: a quick recovery does not keep the newest runs", file: "server/recovery/truncate.go",
 		from:   "row.HighWatermark = max(row.HighWatermark, last.Last+1)",
 		to:     "row.HighWatermark = min(row.HighWatermark, last.Last+1)",
 		faults: withTakeOver, seeds: 2,
