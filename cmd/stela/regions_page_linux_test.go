@@ -25,6 +25,9 @@ func TestRegionsPage(t *testing.T) {
 	requireNamespaces(t)
 	dir := t.TempDir()
 	blocks := blocksByHeading(readPage(t, "docs/regions.md"))
+	// The page sends its readers to this section for the writes that only the old nodes have.
+	_, fenced, _ := strings.Cut(readPage(t, "docs/operations.md"), "\n### Take over from nodes that may return\n")
+	blocks["read-fenced"] = blocksByHeading("fenced\n" + fenced)["fenced-2"]
 	if err := os.CopyFS(filepath.Join(dir, "blocks"), blocks); err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,7 @@ echo "== The home region is cut off, and accepts a write that the standby never 
 ip link set dev cable down
 echo lost | ip netns exec a stela produce orders -b a:9092,b:9092 "${alice[@]}"
 stop c
+ip netns exec c stela recover --data c/lib/stela
 on c fail-over-to-the-standby-1
 start c fail-over-to-the-standby-2
 here fail-over-to-the-standby-3
@@ -120,6 +121,12 @@ for name in a b; do
 	tail -n 1 $name.log | grep "this node is fenced"
 done
 has "before after"
+
+echo "== A fenced node still has the write that the new cluster lacks."
+start a read-fenced fenced
+eventually has "before lost" -b a:9093 --certs certs
+stop fenced
+mv a/lib/stela.old a/lib/stela # The next block moves it again.
 
 echo "== The cluster moves back."
 for name in a b; do start $name move-back-1; done
