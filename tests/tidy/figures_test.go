@@ -11,13 +11,25 @@ import (
 
 var update = flag.Bool("update", false, "write the README's figures instead of comparing them")
 
-// TestFigures checks that the README's tables are those that the benchmark's results give.
+// readmeRows are the rows of the benchmark's summary that the README repeats. Its chart shows all of them.
+var readmeRows = []string{
+	"bulk writes of 1 KB, MB/s",
+	"writes without linger, records/s",
+	"one record at a time, p99, ms",
+	"small writes across three regions 60 ms apart, p50, ms",
+	"pause after the leader is killed, s",
+	"reading a small topic beside a busy one, cold, records/s",
+}
+
+// TestFigures checks that the README's table is the one that the benchmark's results give.
 func TestFigures(t *testing.T) {
-	summary := tableAfter(t, "bench/RESULTS.md", "## Summary")
-	queues := against(summary, "RabbitMQ", "Kafka")
-	summary = slices.DeleteFunc(summary, func(row []string) bool { return row[0] == queues[1][0] })
-	figures := markdown(against(summary, "Kafka", "Kafka, sync")) + "\n" +
-		markdown(against(summary, "PostgreSQL", "NATS, sync")) + "\n" + markdown(queues)
+	rows := slices.DeleteFunc(against(tableAfter(t, "bench/RESULTS.md", "## Summary"), "Kafka", "Kafka, sync"), func(row []string) bool {
+		return row[0] != "" && !slices.Contains(readmeRows, row[0])
+	})
+	if len(rows) != 1+len(readmeRows) {
+		t.Fatalf("of the rows %q, bench/RESULTS.md has only %q", readmeRows, rows[1:])
+	}
+	figures := markdown(rows)
 
 	const begin, end = "<!-- generated: figures -->\n", "<!-- end -->"
 	before, rest, _ := strings.Cut(read(t, "README.md"), begin)
