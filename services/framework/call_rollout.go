@@ -24,6 +24,15 @@ func (l *sharedLog) announcement() []checkpoints.Entry {
 	return []checkpoints.Entry{{Running: &own}}
 }
 
+// firstAnnouncement also tells the check of the next release that this one records its calls and timers. Its
+// description cannot say so, because an unchanged program must keep that of version 0.5.
+func (l *sharedLog) firstAnnouncement() []checkpoints.Entry {
+	if own, release := l.release.fold, l.release.Release; len(release.Calls)+len(release.Timers) > 0 && !l.HasAnnounced(own.ID) {
+		return []checkpoints.Entry{{Running: &own}}
+	}
+	return l.announcement()
+}
+
 // announceFold publishes the announcements until ctx ends.
 func (l *sharedLog) announceFold(ctx context.Context) error {
 	return every(ctx, publishPeriod, func() error { return l.awaitPublished(ctx, l.announcement()) })
@@ -40,7 +49,10 @@ func (w *worker) mustWait(tx *state.Tx, stream string) bool {
 		return false
 	}
 	w.unrecorded[stream] = true
-	w.isWaiting = w.isWaiting || w.isContested()
+	if !w.isWaiting && w.isContested() {
+		w.isWaiting = true
+		w.logger.Info("calls that no event records wait while another release may be running", "service", w.definition.Name, "effect", w.effect.Name)
+	}
 	return w.isWaiting
 }
 

@@ -201,7 +201,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
 			if folded, ok := data.(*encoded); ok && len(folded.journal) > 0 {
-				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: string(folded.journal)})
+				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: journalPrefix(e.ID) + string(folded.journal)})
 			}
 			draft.Events = append(draft.Events, wire)
 		}

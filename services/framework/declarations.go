@@ -13,7 +13,7 @@ import (
 // declare records the release and its new reactions. It must run
 // before the instance is ready, and before it follows the checkpoints.
 func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
-	entries, d := l.announcement(), l.definition
+	entries, d := l.firstAnnouncement(), l.definition
 	recorded := l.Reactions()
 	if len(d.reactions()) > 0 {
 		entries = append(entries, beginRollout(l.Log, partitions, l.now())...)

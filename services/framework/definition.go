@@ -65,7 +65,7 @@ type Definition struct {
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 	// foldFor returns a Fold that shows its calls and timers to an observer. It is nil except for an entity.
-	foldFor func(observe func(effect string, own, next occurrence)) func(*state.Tx, event.StoredEvent) error
+	foldFor func(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error
 
 	external *External // nil unless the rows are in a database that the instances share
 

@@ -88,6 +88,9 @@ func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 	next := func() tariff {
 		r := randomTariff(random)
 		r.isTimeout, r.isSilent = seed%3 == 0, seed%3 == 1
+		if seed%2 == 1 {
+			r.declare = (*Entity[parcel]).Divide
+		}
 		plant(&r)
 		return r
 	}
@@ -241,5 +244,32 @@ func TestCheckReplaysEventsWithoutAJournal(t *testing.T) {
 		if d.settle(); len(d.repeated()) != 4 {
 			d.t.Errorf("the release that allows it has repeated %v", d.repeated())
 		}
+	})
+}
+
+func TestPlanCountsCallsThatTheReleaseDoesNotAskFor(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.must(d.deploy(0, d.release(tariff{}), false))
+		d.command(0, "a", "open", nil)
+		time.Sleep(3 * time.Second)
+		d.losesResponses.Store(true)
+		d.command(0, "b", "open", nil)
+		d.expectPlan(tariff{from: 1}, "status 0", "rollback: works",
+			`may have been sent, so wait for it if its outcome matters (1, as in stream "b")`,
+			`a finished call charge that the release has not asked for may count for the stream's next one, which then does not run (1, as in stream "a")`)
+		if plan := d.plan(d.release(tariff{stride: 1})); strings.Contains(plan, "as in stream") {
+			t.Errorf("a release that asks for the same calls has findings:\n%s", plan)
+		}
+	})
+}
+
+func TestFromNowOnCannotBeDeletedByAccident(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.must(d.deploy(0, d.release(tariff{from: 9}), false))
+		d.command(0, "old", "open", nil)
+		d.must(d.deploy(0, d.release(tariff{declare: func(c *Entity[parcel]) { c.FromNowOn("charge") }}), true))
+		d.expectPlan(tariff{}, "status 1", `call charge has lost FromNowOn, so it would start for the streams that were left out (1, as in stream "old")`)
+		d.expectPlan(tariff{declare: func(c *Entity[parcel]) { c.AllowRepeat("charge") }}, "status 0", "call charge starts for past events")
+		d.expectPlan(tariff{from: 9}, "status 0")
 	})
 }

@@ -32,6 +32,8 @@ type effectTrace struct {
 	Outcome   string // the key of the last outcome
 	IsOpen    bool   // the fold has not asked for that key so far
 	Unmatched int64  // outcomes for which it has not
+	// These two describe the stream's last event. See the facts of the same names.
+	Withdrawn, Unclaimed bool
 }
 
 // A historyReplay folds one partition of an entity's topic with a new release, and neither decides nor calls.
@@ -39,7 +41,7 @@ type historyReplay struct {
 	core    *Core
 	effects []string        // that the probes ask about, including those that the release lacks
 	records []client.Record // the batch that is being folded
-	folded  map[string][2]occurrence
+	folded  map[string]foldedEffect
 }
 
 // replay adds the facts of one partition to the probes. read passes its records to a function.
@@ -51,13 +53,13 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 	defer func() { err = errors.Join(err, remove()) }()
 	d := n.definition
 	decoder, _ := d.decoder(d.Topic)
-	h := &historyReplay{folded: map[string][2]occurrence{}}
+	h := &historyReplay{folded: map[string]foldedEffect{}}
 	for _, p := range probes {
 		if p.Effect != "" && !slices.Contains(h.effects, p.Effect) {
 			h.effects = append(h.effects, p.Effect)
 		}
 	}
-	fold := d.foldFor(func(effect string, own, next occurrence) { h.folded[effect] = [2]occurrence{own, next} })
+	fold := d.foldFor(func(effect string, result foldedEffect) { h.folded[effect] = result })
 	d.Partitioned, d.Fold = nil, func(tx *state.Tx, e event.StoredEvent) error {
 		clear(h.folded)
 		err := fold(tx, e)
@@ -110,17 +112,19 @@ func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 	responding, _ := possibleCalls.Get(tx, e.Stream, e.Causation)
 	for _, effect := range h.effects {
 		ended, recorded := readJournal(e.Effects, effect)
-		own, next, outcome := h.folded[effect][0], h.folded[effect][1], occurrence{e.Causation, true}
+		folded, outcome := h.folded[effect], occurrence{e.Causation, true}
 		before, _ := effectTraces.Get(tx, e.Stream, effect)
 		t := before
 		if e.Causation != t.Outcome && (ended == outcome || recorded == outcome || responding == effect || strings.Replace(string(origin), "-", ":", 1) == effect) {
-			if t.Outcome, t.IsOpen = e.Causation, own.key != e.Causation; t.IsOpen {
+			if t.Outcome, t.IsOpen = e.Causation, folded.own.key != e.Causation; t.IsOpen {
 				t.Unmatched++
 			}
 		}
-		if t.IsOpen && next.key == t.Outcome {
+		if t.IsOpen && folded.next.key == t.Outcome {
 			t.IsOpen, t.Unmatched = false, t.Unmatched-1
 		}
+		t.Withdrawn = recorded.exists() && !recorded.done && !folded.next.exists()
+		t.Unclaimed = folded.unclaimed.Done && !folded.unclaimed.isSpent()
 		if t.Stored = t.Stored || t.Outcome != "" || ended.exists() || recorded.exists(); t != before {
 			effectTraces.Put(tx, t, e.Stream, effect)
 		}
@@ -146,6 +150,12 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 	for key, t := range effectTraces.Scan(tx) {
 		add(deploy.Stored, key[1], key[0], 1)
 		add(deploy.Unmatched, key[1], key[0], t.Unmatched)
+		if t.Withdrawn {
+			add(deploy.Withdrawn, key[1], key[0], 1)
+		}
+		if t.Unclaimed {
+			add(deploy.Unclaimed, key[1], key[0], 1)
+		}
 	}
 	parked := map[string]bool{}
 	for p := range allParked(tx, state.ParkedEvents) {

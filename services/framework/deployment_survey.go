@@ -107,9 +107,8 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	for partition := range n.partitions {
 		c.Unrecorded += shared.UnrecordedIn(partition)
 	}
-	if len(c.Release.Calls) > 0 {
-		c.Records = s.countRecords(ctx, d.Inputs)
-	}
+	c.IgnoresRecords = len(c.Past) > 0 && !shared.HasAnnounced(c.Past[len(c.Past)-1].FoldID())
+	c.Records = s.countRecords(ctx, c.Release.Reads)
 	return c, nil
 }
 
@@ -200,15 +199,15 @@ func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err 
 }
 
 // countRecords leaves out the topics that do not respond, because commands do not wait for inputs.
-func (s *survey) countRecords(ctx context.Context, topics []string) map[string]int64 {
+func (s *survey) countRecords(ctx context.Context, reads []deploy.Read) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
 	counts := map[string]int64{}
-	for _, topic := range topics {
-		if r, err := s.retained(ctx, topic); err == nil {
-			counts[topic] = r.end.Events() - r.start.Events()
+	for _, read := range slices.CompactFunc(slices.Clone(reads), func(a, b deploy.Read) bool { return a.Topic == b.Topic }) {
+		if r, err := s.retained(ctx, read.Topic); err == nil {
+			counts[read.Topic] = r.end.Events() - r.start.Events()
 		} else {
-			s.logger.Warn("past inputs cannot be counted", "topic", topic, "error", err)
+			s.logger.Warn("past inputs cannot be counted", "topic", read.Topic, "error", err)
 		}
 	}
 	return counts

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -272,6 +273,57 @@ func TestPlan(t *testing.T) {
 			if plan := h.plan(c.release); !strings.Contains(plan, c.want) {
 				h.t.Errorf("%s: the plan lacks %q:\n%s", c.name, c.want, plan)
 			}
+		}
+	})
+}
+
+func TestUnchangedProgramSkipsTheCheck(t *testing.T) {
+	withHouse(t, func(h *house) {
+		var folds atomic.Int64
+		release := func(version int) auction {
+			count := func(e sale) int { folds.Add(1); return e.Price }
+			return auction{sells: selling("sold", func(n int) sale { return sale{Price: n} }, count, func(c *Entity[soldLot]) { c.SetStateVersion(version) })}
+		}
+		h.roll(release(1), false)
+		h.sell(func() {})
+		h.stop(1)
+		for _, c := range []struct {
+			version  int
+			keepDisk bool
+			passes   int
+		}{{1, true, 0}, {1, false, 1}, {2, true, 2}, {2, false, 1}} {
+			folds.Store(0)
+			if h.must(h.deploy(0, release(c.version), c.keepDisk)); folds.Load() != int64(c.passes*h.sold) {
+				t.Errorf("%+v: the start has made %d folds for %d events", c, folds.Load(), h.sold)
+			}
+		}
+	})
+}
+
+// The reader comes after the writer's release, whose check could not see it.
+func TestReaderInAnotherProgramNeedsARetiredMember(t *testing.T) {
+	withHouse(t, func(h *house) {
+		h.roll(auction{}, false)
+		h.sell(func() {})
+		reader := func(projects func(*ReadModel[int])) auction {
+			return auction{totals: "notes", projects: projects, arrange: func(all []Component) []Component { return all[2:] }}
+		}
+		if plan := h.plan(reader(projectingWith[sale])); !strings.Contains(plan, "status 0") {
+			t.Errorf("while the writer has the member, the plan is\n%s", plan)
+		}
+		retire := func(c *Entity[soldLot]) { c.RetireMember("sold", "Note") }
+		for _, more := range [][]func(*Entity[soldLot]){{retire}, nil} {
+			h.roll(auction{sells: selling("sold", func(n int) soldLot { return soldLot{n} }, func(e soldLot) int { return e.Price }, more...)}, true)
+			if plan := h.plan(reader(projectingWith[sale])); !strings.Contains(plan, "status 1") || !strings.Contains(plan, "it reads the member Note") {
+				t.Errorf("the plan is\n%s", plan)
+			}
+		}
+		type acceptsZero struct {
+			Fee  int
+			Note string `json:",omitempty"`
+		}
+		if plan := h.plan(reader(projectingWith[acceptsZero])); !strings.Contains(plan, "status 0") {
+			t.Errorf("with the tag, the plan is\n%s", plan)
 		}
 	})
 }

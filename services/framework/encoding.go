@@ -32,10 +32,11 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	} else {
 		if r.Topic != c.definition.Topic {
 			unwrapOf(c.decoders[r.Topic].Writer, r)
-		} else if effects, found := r.Header("ce_" + journalAttribute); found {
-			e.Effects = string(effects)
 		}
 		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
+		if attribute, found := r.Header("ce_" + journalAttribute); found && r.Topic == c.definition.Topic {
+			e.Effects = journalOf(e.ID, attribute)
+		}
 	}
 	if trusted := c.definition.trusted[r.Topic]; trusted != nil && err == nil {
 		err = trusted.route(&e)

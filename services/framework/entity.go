@@ -223,7 +223,7 @@ func (c *Entity[S]) Get(tx *state.Tx, stream string) (S, bool) {
 func (c *Entity[S]) State(tx *state.Tx, stream string) (any, bool) { return c.Get(tx, stream) }
 
 // foldFor returns the entity's fold. It calls observe, which may be nil, for each event and each call or timer.
-func (c *Entity[S]) foldFor(observe func(effect string, own, next occurrence)) func(*state.Tx, event.StoredEvent) error {
+func (c *Entity[S]) foldFor(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error {
 	fromNow := c.effectNames(c.fromNow)
 	return func(tx *state.Tx, e event.StoredEvent) error {
 		return c.fold(&journal{tx: tx, stream: e.Stream, text: e.Effects, fromNow: fromNow, observe: observe}, &e)

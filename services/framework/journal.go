@@ -1,9 +1,12 @@
 package framework
 
 import (
+	"hash/crc32"
 	"iter"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
@@ -12,14 +15,28 @@ import (
 // Calls and timers are derived by folding, so another release may derive them at other events, and thus with other
 // keys. Each event therefore records those that its writer's state asks for after it, and those that it has ended:
 //
-//	ce_effects: call:charge=KEY,done,ended timer:remind=KEY
+//	ce_effects: CHECKSUM call:charge=KEY,done,ended timer:remind=KEY
 //
 // A fold takes these keys and outcomes in place of its own. For the code that has written the events the two agree,
 // so its rows equal those of version 0.5, which ignores the attribute.
 const (
 	journalAttribute = "effects"
-	maxJournalBytes  = 4 << 10 // the log's limit for an attribute
+	maxJournalBytes  = 4<<10 - len("ffffffff ") // The log limits an attribute to 4 KiB.
 )
+
+// journalPrefix ties the attribute to the id of its event. A correction that an operator appends with the headers of an
+// earlier event would otherwise bring back that event's keys, and its own call would count as done.
+func journalPrefix(id string) string {
+	return strconv.FormatUint(uint64(crc32.ChecksumIEEE([]byte(id))), 16) + " "
+}
+
+// journalOf returns the entries in an event's attribute, or "" if that was written for another event.
+func journalOf(id string, attribute []byte) string {
+	if entries, isOwn := strings.CutPrefix(string(attribute), journalPrefix(id)); isOwn {
+		return entries
+	}
+	return ""
+}
 
 // unrecorded has a row for each pending call or timer that no event records, because a refold or another release's event
 // has started it. Its key is the stream, unrecordedPart and the effect. It shares the table of the commands' results, since
@@ -101,7 +118,13 @@ type journal struct {
 	draft     *[]byte // gets the attribute if the event is not stored yet; else nil
 	unclaimed map[string]unclaimed
 	fromNow   []string
-	observe   func(effect string, own, next occurrence) // may be nil
+	observe   func(effect string, result foldedEffect) // may be nil
+}
+
+// A foldedEffect is what the fold of one event has made of a call or a timer.
+type foldedEffect struct {
+	own, next occurrence // before and after the event
+	unclaimed unclaimed
 }
 
 // An effectStep is the fold of one event for one call or timer.
@@ -195,12 +218,13 @@ func (s effectStep) record(own, next occurrence, isUnknown bool) {
 		unrecorded.Delete(s.tx, s.stream, unrecordedPart, s.effect)
 	}
 	if s.observe != nil {
-		s.observe(s.effect, own, next)
+		s.observe(s.effect, foldedEffect{own, next, s.unclaimed[s.effect]})
 	}
 }
 
 func (s effectStep) write(o occurrence, flags string) {
-	if o.key == "" {
+	// A key may be the id of an imported event, which can have any characters.
+	if o.key == "" || strings.ContainsFunc(o.key, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
 		return
 	}
 	if o.done {
@@ -223,8 +247,8 @@ func (c *Entity[S]) FromNowOn(name string) {
 	c.fromNow = append(c.fromNow, name)
 }
 
-// AllowRepeat lets a release start a call or a timer for the past events of streams that have had it before.
-// Delete the line once it has been deployed.
+// AllowRepeat lets a release start a call or a timer for the past events of streams that have had it before, or that
+// FromNowOn has left out. Delete the line once it has been deployed.
 func (c *Entity[S]) AllowRepeat(name string) {
 	c.checkEffect("AllowRepeat", name)
 	c.repeats = append(c.repeats, name)
@@ -236,15 +260,19 @@ func (c *Entity[S]) checkEffect(method, name string) {
 	}
 }
 
-// effectNames returns the stored names of the calls and timers that are declared under these names.
+// effectNames returns the stored names of the calls and timers that have these names. A renamed one also has its
+// first name, which the findings of the check use.
 func (c *Entity[S]) effectNames(names []string) (effects []string) {
-	for _, name := range names {
-		if c.callNamed(name) != nil {
-			effects = append(effects, c.firstNames.effect(deploy.Call, name))
+	add := func(kind deploy.Kind, name string) {
+		if slices.Contains(names, name) || slices.Contains(names, c.firstNames.of(kind, name)) {
+			effects = append(effects, c.firstNames.effect(kind, name))
 		}
-		if slices.ContainsFunc(c.timers, func(t timer[S]) bool { return t.name == name }) {
-			effects = append(effects, c.firstNames.effect(deploy.Timer, name))
-		}
+	}
+	for i := range c.calls {
+		add(deploy.Call, c.calls[i].effect.Name)
+	}
+	for _, t := range c.timers {
+		add(deploy.Timer, t.name)
 	}
 	return effects
 }

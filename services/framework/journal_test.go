@@ -222,6 +222,61 @@ func TestRollbackKeepsTheOutcomeOfAnUnrecordedCall(t *testing.T) {
 	}
 }
 
+// appendCopy appends an event as an operator might, with the headers of the first one and another id.
+func (l *parcelLog) appendCopy(id, data string) {
+	record := l.records[0]
+	record.Offset, record.Value, record.Headers = int64(len(l.records)), []byte(data), slices.Clone(record.Headers)
+	record.Headers[0] = client.Header{Name: event.HeaderID, Value: []byte(id)}
+	l.records = append(l.records, record)
+}
+
+func TestCopiedJournalIsIgnored(t *testing.T) {
+	for _, id := range []string{"correction", "ticket 7", "ticket,done"} {
+		r, l := tariff{}, parcelLog{t: t}
+		l.run(r, "open respond fire")
+		l.appendCopy(id, `{"ID":"p","Round":2,"At":"2026-01-01T00:00:00Z"}`)
+		if got := l.run(r, "step"); got != "call 2, timer" {
+			t.Errorf("%s: pending are %s", id, got)
+		}
+		if with, without := l.rows(r), l.rows(r.asVersion05()); !reflect.DeepEqual(with, without) {
+			t.Errorf("%s: the rows are\n%+v, but without the journal\n%+v", id, with, without)
+		}
+	}
+}
+
+func TestJournalIsBounded(t *testing.T) {
+	longest := func(r tariff, actions string) (length int) {
+		l := parcelLog{t: t}
+		l.run(r, actions)
+		for _, record := range l.records {
+			attribute, _ := record.Header("ce_" + journalAttribute)
+			length = max(length, len(attribute))
+		}
+		return length
+	}
+	if length := longest(tariff{}, strings.Repeat("open step respond fire ", 20)); length == 0 || length > 256 {
+		t.Errorf("after 20 rounds, the attribute has %d bytes", length)
+	}
+	manyTimers := tariff{declare: func(c *Entity[parcel]) {
+		for i := range 100 {
+			Timeout(c, fmt.Sprint("wait", i), time.Hour, func(parcel) bool { return true }, func(*Decider, parcel) error { return nil })
+		}
+	}}
+	if length := longest(manyTimers, "open step"); length < 4000 || length > 4096 {
+		t.Errorf("with 100 timers, the attribute has %d bytes", length)
+	}
+}
+
+// The findings of the check name a renamed call by its first name, so their lines must work with it.
+func TestRenamedCallHasBothNames(t *testing.T) {
+	for _, name := range []string{"debit", "charge"} {
+		r := tariff{declare: func(c *Entity[parcel]) { c.RenameCall("debit", "charge"); c.AllowRepeat(name) }}
+		if got := r.component(nil).Definition().declared.Repeats; !slices.Equal(got, []string{"call:debit"}) {
+			t.Errorf("AllowRepeat(%q) applies to %v", name, got)
+		}
+	}
+}
+
 func randomTariff(random *rand.Rand) tariff {
 	r := tariff{from: random.IntN(4), stride: random.IntN(2), guarded: random.IntN(3) == 0}
 	if random.IntN(2) == 0 {

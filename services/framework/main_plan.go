@@ -89,8 +89,10 @@ func (c *commandLine) printRollback(program deploy.Program, planned []deploy.Fin
 			}
 			lines = append(lines, f.Text)
 		}
-		if planned[i].StartsKnownCalls() {
-			lines = append(lines, "first wait for the calls that start for past events, because no event records their keys")
+		for _, f := range planned[i] {
+			if f.RollbackLimit != "" {
+				lines = append(lines, f.RollbackLimit)
+			}
 		}
 		for _, line := range slices.Compact(lines) {
 			fmt.Fprintf(&reasons, "  %s: %s\n", component.Release.Label(), line)

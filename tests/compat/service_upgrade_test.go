@@ -47,6 +47,16 @@ func upgradeService(t *testing.T, release string) {
 	if err != nil || !strings.HasPrefix(string(plan), "lots: safe\ninvoices: safe\n") || !strings.HasSuffix(string(plan), "rollback: works\n") {
 		t.Errorf("the plan of the unchanged program is %s: %v", plan, err)
 	}
+	// The old release ignores what the events record about calls, so it is no safe way back from another fold.
+	expectRollback := func(want string) {
+		t.Helper()
+		command := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1))
+		command.Env = append(process.Environment(), "CHANGE=version")
+		if plan, err := command.CombinedOutput(); release == oldRelease && (err != nil || !strings.Contains(string(plan), "rollback: "+want)) {
+			t.Errorf("the plan of another fold is %s: %v", plan, err)
+		}
+	}
+	expectRollback("limited")
 	for change, remedy := range map[string]string{"billing": "RenamedFrom", "debit": "RenameCall", "won": "RenameEvent", "cents": `json:"Price"`} {
 		first.launch(young, change)
 		n.Eventually("the rejection of "+change, func(context.Context) error {
@@ -60,6 +70,7 @@ func upgradeService(t *testing.T, release string) {
 	if said := first.output.Tail(100); strings.Contains(said, "folded again") {
 		t.Errorf("the unchanged program has given up its state: %s", said)
 	}
+	expectRollback("works")
 
 	// The old release starts on the new records, and folds an event without its added member.
 	second.start(old, "")

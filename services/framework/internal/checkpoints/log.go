@@ -32,6 +32,7 @@ type Log struct {
 	lengths     map[string]int64       // the highest Events, by the id of each topic that a checkpoint names
 	length      TopicLength            // the newest one
 	running     map[string]runningFold // by id
+	announced   map[string]bool        // the ids of the folds that have an entry Running
 	unrecorded  map[int32]int64
 }
 
@@ -45,7 +46,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		running: map[string]runningFold{}, unrecorded: map[int32]int64{},
+		running: map[string]runningFold{}, announced: map[string]bool{}, unrecorded: map[int32]int64{},
 	}
 }
 
@@ -75,6 +76,9 @@ func (l *Log) Apply(r *client.Record) {
 	}
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = entry.Event.Fields
+	}
+	if entry.Running != nil {
+		l.announced[entry.Running.ID] = true
 	}
 	if entry.Release != nil {
 		id := entry.Release.ID()
@@ -131,6 +135,13 @@ func (l *Log) HasRival(fold, call string, within time.Duration) bool {
 		}
 	}
 	return false
+}
+
+// HasAnnounced reports whether an instance has ever announced a fold. Those of version 0.5 do not.
+func (l *Log) HasAnnounced(fold string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.announced[fold]
 }
 
 // UnrecordedIn returns the number of unrecorded calls that is stored under a partition.

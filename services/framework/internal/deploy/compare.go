@@ -25,10 +25,12 @@ type Component struct {
 	Trimmed bool
 	// IsEmpty says that an entity has never stored an event.
 	IsEmpty bool
-	// Records has the number of retained records in each input topic.
+	// Records has the number of retained records in each topic that the release reads.
 	Records map[string]int64
 	// Unrecorded counts the pending calls whose keys no event records, as the running instances have published it.
 	Unrecorded int64
+	// IgnoresRecords says that the previous release has only run with a framework that derives all keys by folding.
+	IgnoresRecords bool
 	// KeptStarts are the reactions that have begun before their StartAt.
 	KeptStarts []Input
 }
@@ -89,6 +91,7 @@ func Compare(p Program) []Findings {
 				c.comparePast()
 				c.compareMovedCalls(p)
 				c.compareOutsideReaders(p)
+				c.compareOutsideWriters(p)
 				c.reportPastEvents()
 			}
 		}

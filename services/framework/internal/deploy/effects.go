@@ -6,8 +6,6 @@ import (
 	"strings"
 )
 
-const waitAdvice = "no event records the keys of those calls, so wait for them before you deploy if the running release is making them"
-
 // Effect returns the name under which events record a call or a timer, such as "call:charge".
 func (k Kind) Effect(name string) string {
 	if k == Call {
@@ -75,31 +73,60 @@ func (c *comparison) rejectIfUsed(kind Kind, name string, successors []string, t
 func (c *comparison) replayEffects(kind Kind) {
 	for _, name := range names(c.Release.effects(kind)) {
 		effect, subject := kind.Effect(name), kind.word()+" "+name
-		// A rollback may start a further call for the events that the later release has passed over.
-		if repeats := (Probe{Effect: effect, Fact: Repeats}); !slices.Contains(c.Release.Repeats, effect) && (kind == Timer || !c.Release.Calls[name]) {
-			if c.isRollback() {
-				repeats.Fact = RepeatsUnmatched
-			}
-			remedy := fmt.Sprintf("make its condition false for them, or add c.AllowRepeat(%q)", name)
-			if kind == Call {
-				remedy += "; if the running release is making these calls, wait for their outcomes"
-			}
-			c.rejectIf(&repeats, subject+" would be repeated for the past events of streams that have had it", remedy)
+		if !slices.Contains(c.Release.Repeats, effect) {
+			c.rejectRepeats(kind, name)
 		}
 		c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s starts for past events", subject)
 		if kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name] {
-			c.noteIf(&Probe{Effect: effect, Fact: Starts}, waitAdvice)
+			c.add(Finding{
+				Text:          "no event records the keys of those calls, so wait for them before you deploy if the running release is making them",
+				RollbackLimit: "first wait for the calls that start for past events, because no event records their keys",
+				If:            &Probe{Effect: effect, Fact: Starts},
+			})
+		}
+		if kind == Call {
+			c.noteIf(&Probe{Effect: effect, Fact: Withdrawn}, "%s is given up in streams for which it may have been sent, so wait for it if its outcome matters", subject)
 		}
 		c.noteIf(&Probe{Effect: effect, Fact: Unmatched}, "stored outcomes of %s match none that the release would have started", subject)
+		c.noteIf(&Probe{Effect: effect, Fact: Unclaimed}, "a finished %s that the release has not asked for may count for the stream's next one, which then does not run", subject)
+		if c.IgnoresRecords && has(c.latest().effects(kind), name) {
+			c.add(Finding{
+				Text: "the previous release has only run with a framework that does not record calls and timers, " +
+					"so upgrade the framework alone first if a fold or a condition has changed",
+				RollbackLimit: "with its older framework, the previous release may repeat calls and timers if a fold or a condition has changed",
+			})
+		}
 	}
 	if kind == Call && c.Unrecorded > 0 {
 		c.note("%d pending calls have keys that no event records, so wait for them before you deploy", c.Unrecorded)
 	}
 }
 
-// StartsKnownCalls reports whether the confirmed findings start calls for past events that the previous release may start too.
-func (list Findings) StartsKnownCalls() bool {
-	return slices.ContainsFunc(list, func(f Finding) bool { return f.Text == waitAdvice })
+// rejectRepeats rejects a call or a timer that starts for the past events of streams which may have had it.
+func (c *comparison) rejectRepeats(kind Kind, name string) {
+	effect, subject := kind.Effect(name), kind.word()+" "+name
+	if kind == Timer || !c.Release.Calls[name] {
+		repeats := Probe{Effect: effect, Fact: Repeats}
+		if c.isRollback() { // It may start a further call for the events that the later release has passed over.
+			repeats.Fact = RepeatsUnmatched
+		}
+		remedy := fmt.Sprintf("make its condition false for them, or add c.AllowRepeat(%q)", name)
+		if kind == Call {
+			remedy += "; if the running release is making these calls, wait for their outcomes"
+		}
+		c.rejectIf(&repeats, subject+" would be repeated for the past events of streams that have had it", remedy)
+	}
+	// The streams that FromNowOn has left out may have had the call in another entity.
+	for _, old := range slices.Backward(c.Past) {
+		if !has(old.effects(kind), name) {
+			continue
+		}
+		if slices.Contains(old.FromNow, effect) && !slices.Contains(c.Release.FromNow, effect) && !c.isRollback() {
+			c.rejectIf(&Probe{Effect: effect, Fact: Starts}, subject+" has lost FromNowOn, so it would start for the streams that were left out",
+				fmt.Sprintf("keep c.FromNowOn(%q), or add c.AllowRepeat(%[1]q)", name))
+		}
+		return
+	}
 }
 
 // compareMovedCalls rejects a call that another entity has given up. This entity's streams have none of its outcomes.

@@ -28,6 +28,8 @@ type Finding struct {
 	Remedy string
 	// If is nil unless the finding holds only if the stored events confirm it.
 	If *Probe
+	// RollbackLimit is what the finding means for the way back to the previous release, or "".
+	RollbackLimit string
 }
 
 // Summary returns the text with its evidence.
@@ -84,6 +86,10 @@ const (
 	RepeatsUnmatched
 	// Repeats also counts those that have had any earlier call, or whose timer has fired before and is due.
 	Repeats
+	// Withdrawn counts the streams whose last event records it as pending, and in which the replay does not ask for it.
+	Withdrawn
+	// Unclaimed counts the streams with a finished one that the replay has not asked for. It stands for their next one.
+	Unclaimed
 	// Parked counts the events that the replay cannot fold. It has no Effect.
 	Parked
 )

@@ -119,8 +119,36 @@ func (c *comparison) compareWithWriter(component Component) {
 			if component.isRollback() && !isRetired(writer.Retired, r.Type, member) { // The reader may have come first.
 				probe = &Probe{Input: r.Input, Newest: true, has: Members{member}}
 			}
-			c.rejectIf(probe, fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), r.Input),
-				"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
+			c.rejectGivenUp(probe, r.Input, member)
+		}
+	}
+}
+
+func (c *comparison) rejectGivenUp(probe *Probe, in Input, member string) {
+	c.rejectIf(probe, fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), in),
+		"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
+}
+
+// compareOutsideWriters rejects a reader that begins to need a member which another program has retired. The
+// writer's own check has only seen the readers of its time.
+func (c *comparison) compareOutsideWriters(p Program) {
+	previous := Description{}
+	if len(c.Past) > 0 {
+		previous = c.latest()
+	}
+	for _, r := range c.Release.Reads {
+		was, _ := previous.read(r.Input)
+		r.Members = slices.DeleteFunc(slices.Clone(r.Members), func(member string) bool { return slices.Contains(was.Members, member) })
+		isInside := slices.ContainsFunc(p.Components, func(writer Component) bool { return writer.Release.Topic == r.Topic })
+		if previous.partial || r.Custom || len(r.Members) == 0 || isInside || c.Records[r.Topic] == 0 {
+			continue
+		}
+		for _, writer := range p.Outsiders() {
+			for _, member := range writer.givenUp(r) {
+				if isRetired(writer.retiredAfter(-1), r.Type, member) { // Otherwise the writer may yet add it.
+					c.rejectGivenUp(nil, r.Input, member)
+				}
+			}
 		}
 	}
 }
