@@ -45,10 +45,10 @@ func (c *callState) intent(stream string) Intent {
 // The call is repeated until handle appends an event or request returns false. handle runs only while
 // the state still asks for the call; see OnLate.
 //
-// Every attempt, on any instance, has the same key and request, so the other side must use the key
-// to act once. A later call has a new key. It starts when request returns true after false, or
-// returns another request after the outcome. Limits and retries are the defaults of Effect; the
-// functions in tune may change them. send gets the personal values of the request decrypted.
+// Every attempt, on any instance, has the same key, which the other side must use to act once. The request
+// is the same too, unless a new release derives another one. A later call has a new key. It starts when
+// request returns true after false, or returns another request after the outcome. Limits and retries are the
+// defaults of Effect; the functions in tune may change them. send gets the personal values of the request decrypted.
 //
 // A new call applies to all streams, unless you add Entity.FromNowOn.
 func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),

@@ -2,8 +2,11 @@ package framework
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync/atomic"
 
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
@@ -43,17 +46,68 @@ func (w *worker) isContested() bool {
 	return w.shared.HasRival(w.release.fold.ID, w.definition.firstNames.of(deploy.Call, w.effect.Name), rivalTimeout)
 }
 
-// mustWait reports whether a call has to wait for the end of a rollout, and notes if it is unrecorded.
+// unrecordedCalls has a worker's owned streams whose calls no event records. Only the worker's goroutine uses the maps.
+type unrecordedCalls struct {
+	// A stream in waiting is also in all. One in unversioned is not, because its call is never sent.
+	all, waiting, unversioned map[string]bool
+	isWaiting                 bool // the calls wait for the end of a rollout
+
+	// These have the sizes of the maps for other goroutines.
+	allCount, waitingCount, unversionedCount atomic.Int64
+}
+
+func (u *unrecordedCalls) reset() {
+	u.all, u.waiting, u.unversioned, u.isWaiting = map[string]bool{}, map[string]bool{}, map[string]bool{}, false
+}
+
+func (u *unrecordedCalls) forget(stream string) {
+	delete(u.all, stream)
+	delete(u.waiting, stream)
+	delete(u.unversioned, stream)
+}
+
+func (u *unrecordedCalls) count() {
+	u.allCount.Store(int64(len(u.all)))
+	u.waitingCount.Store(int64(len(u.waiting)))
+	u.unversionedCount.Store(int64(len(u.unversioned)))
+}
+
+const raiseVersionAdvice = "a fold or a condition has changed without a new version: raise SetStateVersion, and deploy again"
+
+// addTo adds the calls that wait, which the backlog lacks, to a status.
+func (u *unrecordedCalls) addTo(status *Status, effect string) {
+	waiting, unversioned := u.waitingCount.Load(), u.unversionedCount.Load()
+	status.PendingCalls += waiting + unversioned
+	if unversioned > 0 {
+		status.Detail += fmt.Sprintf("; %d calls of %s wait, because %s", unversioned, effect, raiseVersionAdvice)
+	}
+	if waiting > 0 {
+		status.Detail += fmt.Sprintf("; %d calls of %s for past events wait until the other release has stopped", waiting, effect)
+	}
+	status.Detail = strings.TrimPrefix(status.Detail, "; ")
+}
+
+// mustWait reports whether a call has to wait, and notes if it is unrecorded. If only the code has changed, nothing
+// has checked the release, and instances with an older state could give the call another key at any time.
 func (w *worker) mustWait(tx *state.Tx, stream string) bool {
-	if !w.effect.ownIDs || !isUnrecorded(tx, stream, w.definition.firstNames.effect(deploy.Call, w.effect.Name)) {
+	if !w.effect.ownIDs {
 		return false
 	}
-	w.unrecorded[stream] = true
-	if !w.isWaiting && w.isContested() {
-		w.isWaiting = true
-		w.logger.Info("calls that no event records wait while another release may be running", "service", w.definition.Name, "effect", w.effect.Name)
+	u := &w.unrecorded
+	switch unrecordedWriter(tx, stream, w.definition.firstNames.effect(deploy.Call, w.effect.Name)) {
+	case "":
+		return false
+	case byOwnFold:
+		if u.unversioned[stream] = true; w.failures.allows(raiseVersionAdvice) {
+			w.logger.Warn("calls for past events wait", "service", w.definition.Name, "effect", w.effect.Name, "stream", stream, "reason", raiseVersionAdvice)
+		}
+		return true
 	}
-	return w.isWaiting
+	u.all[stream] = true
+	if u.isWaiting = u.isWaiting || w.isContested(); u.isWaiting {
+		u.waiting[stream] = true
+	}
+	return u.isWaiting
 }
 
 // publishUnrecorded tells the next release's plan about the unrecorded calls, which its fold may not derive. The count
@@ -61,7 +115,7 @@ func (w *worker) mustWait(tx *state.Tx, stream string) bool {
 func (m *groupMember) publishUnrecorded(ctx context.Context) {
 	var count int64
 	for _, w := range m.workers {
-		count += w.unrecordedCalls.Load()
+		count += w.unrecorded.allCount.Load()
 	}
 	var entries []checkpoints.Entry
 	for _, partition := range slices.Sorted(maps.Keys(m.owner.term.Load().owned)) {

@@ -85,7 +85,7 @@ func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(fastjson.Addr
 type encoded struct {
 	named
 	data    []byte
-	journal []byte // its attribute "effects", once it has been folded
+	journal []byte // the entries of its attribute "effects", once it has been folded; nil if it needs none
 }
 
 // marshal returns the JSON of an event.

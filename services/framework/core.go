@@ -28,8 +28,9 @@ type Core struct {
 	definition Definition
 	database   *state.Database
 	decoders   map[string]event.Decoder
-	openErr    error // from NewCore; every fold and decision fails with it
-	outdated   bool  // see Outdated
+	openErr    error  // from NewCore; every fold and decision fails with it
+	outdated   bool   // see Outdated
+	foldID     string // stands for the declarations and the version in the attribute "effects"
 
 	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks
@@ -54,6 +55,7 @@ func NewCore(definition Definition, database *state.Database) *Core {
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
+	c.foldID = definition.foldID()
 	c.tags, c.topicTags, c.names = map[reaction]string{}, map[string]string{}, map[reaction]string{}
 	for _, r := range definition.reactions() {
 		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), progress.TagLength)
@@ -200,8 +202,8 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 			if err := c.apply(tx, e); err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
-			if folded, ok := data.(*encoded); ok && len(folded.journal) > 0 {
-				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: journalPrefix(e.ID) + string(folded.journal)})
+			if folded, ok := data.(*encoded); ok && folded.journal != nil {
+				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: c.encodeJournal(e.ID, folded.journal)})
 			}
 			draft.Events = append(draft.Events, wire)
 		}

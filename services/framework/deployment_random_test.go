@@ -197,15 +197,59 @@ func TestUnrecordedCallsWaitForTheRollout(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 		d.command(1, "late", "open", nil)
+		d.command(1, "later", "open", nil) // It is in the other partition.
+		d.expectStatus(0, "1 calls of charge for past events wait until the other release has stopped")
 		d.must(d.deploy(1, d.release(tariff{isSilent: true}), true))
 		time.Sleep(2 * rivalTimeout)
 		if _, isSent := d.attempts.Load(parcelRound{"late", 1}); !isSent || d.repeated() != nil {
 			d.t.Errorf("repeated are %v; the call that has waited is sent: %t", d.repeated(), isSent)
 		}
 		// The older fold does not derive that call, so only the instances know of it.
-		d.expectPlan(tariff{from: 1}, "1 pending calls have keys that no event records, so wait")
+		d.expectPlan(tariff{from: 1}, "2 pending calls have keys that no event records, so wait")
 		if d.settle(); strings.Contains(d.plan(d.release(tariff{from: 1})), "wait") {
 			d.t.Error("the plan still advises waiting")
+		}
+	})
+}
+
+func (d *depot) expectStatus(place int, detail string) {
+	d.t.Helper()
+	d.eventually(func() error {
+		status, err := d.instances[place].Load().ops.Component("parcels").Status(d.t.Context())
+		if err == nil && (!strings.Contains(status.Detail, detail) || status.PendingCalls == 0) {
+			err = fmt.Errorf("the status is %+v", status)
+		}
+		return err
+	})
+}
+
+// An instance with an empty disk derives calls that its peer, with the state of the old code, knows nothing of.
+func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		forgotten := tariff{declare: func(c *Entity[parcel]) { c.SetStateVersion(2) }, isSilent: true}
+		old := forgotten
+		old.from = 1
+		d.losesResponses.Store(true)
+		d.roll(d.release(old), false)
+		streams := strings.Split("abcdefgh", "")
+		for _, stream := range streams {
+			d.command(1, stream, "open", nil)
+		}
+		d.must(d.deploy(0, d.release(forgotten), false))
+		d.expectStatus(0, "raise SetStateVersion")
+		for _, stream := range streams[:4] {
+			d.command(1, stream, "step", nil)
+		}
+		d.settle()
+		if plan := d.plan(d.release(tariff{isSilent: true})); !strings.Contains(plan, "starts for past events (4, ") || strings.Contains(plan, "before you deploy") {
+			d.t.Errorf("the plan with a new version is\n%s", plan)
+		}
+		d.roll(d.release(tariff{isSilent: true}), true)
+		d.settle()
+		for _, stream := range streams {
+			if _, isSent := d.attempts.Load(parcelRound{stream, 1}); !isSent || d.repeated() != nil {
+				d.t.Fatalf("repeated are %v; the call of %s is sent: %t", d.repeated(), stream, isSent)
+			}
 		}
 	})
 }

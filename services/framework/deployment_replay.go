@@ -171,6 +171,9 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 		if add(deploy.Starts, effect, stream, 1); t.Unmatched > 0 {
 			add(deploy.RepeatsUnmatched, effect, stream, 1)
 		}
+		if unrecordedWriter(tx, stream, effect) == byUnknown {
+			add(deploy.StartsUnknown, effect, stream, 1)
+		}
 		if t.Unmatched > 0 || t.Stored && isCall(effect) || t.Outcome != "" && h.isDue(tx, stream, effect) {
 			add(deploy.Repeats, effect, stream, 1)
 		}

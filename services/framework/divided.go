@@ -72,7 +72,7 @@ func onlyStream(stream string) func(table string, key []string) error {
 // as this one would with the stream's partition. It is for one goroutine at a time.
 func (c *Core) Scratch() *Core {
 	return &Core{
-		definition: c.definition, database: state.NewScratch(), decoders: c.decoders,
+		definition: c.definition, database: state.NewScratch(), decoders: c.decoders, foldID: c.foldID,
 		names: c.names, tags: c.tags, topicTags: c.topicTags, ledger: c.ledger,
 	}
 }

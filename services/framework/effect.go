@@ -44,18 +44,18 @@ type worker struct {
 	others      map[string]bool // streams with a call of another instance; used by run's goroutine only
 	othersCalls atomic.Bool     // others is not empty
 
-	unrecorded      map[string]bool // owned streams whose call no event records; used by run's goroutine only
-	unrecordedCalls atomic.Int64    // the size of unrecorded
-	isWaiting       bool            // those calls wait for the end of a rollout; used by run's goroutine only
+	unrecorded unrecordedCalls
 }
 
 func newWorker(e *env, shared *sharedLog, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
 	effect = effect.withDefaults()
-	return &worker{
-		env: e, shared: shared, term: current, queues: queues, effect: effect, unrecorded: map[string]bool{}, slots: make(chan struct{}, effect.Concurrency),
+	w := &worker{
+		env: e, shared: shared, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
 		limiter: newRateLimiter(effect.Rate, effect.Concurrency, e.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
 	}
+	w.unrecorded.reset()
+	return w
 }
 
 // ErrUndecided is wrapped by the error of a Call that got a response without an outcome. The call is made again later.
@@ -74,7 +74,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.startCalls(ctx)
 		w.othersCalls.Store(len(w.others) > 0)
-		w.unrecordedCalls.Store(int64(len(w.unrecorded)))
+		w.unrecorded.count()
 		select {
 		case <-ctx.Done():
 			return

@@ -35,7 +35,7 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		}
 		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
 		if attribute, found := r.Header("ce_" + journalAttribute); found && r.Topic == c.definition.Topic {
-			e.Effects = journalOf(e.ID, attribute)
+			e.Effects = c.decodeJournal(e.ID, attribute)
 		}
 	}
 	if trusted := c.definition.trusted[r.Topic]; trusted != nil && err == nil {

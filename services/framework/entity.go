@@ -234,7 +234,9 @@ func (c *Entity[S]) fold(j *journal, e *event.StoredEvent) (err error) {
 	data := e.Data
 	switch d := data.(type) {
 	case *encoded:
-		data, j.draft = d.named, &d.journal
+		if data, j.draft = d.named, &d.journal; len(c.calls) > 0 {
+			d.journal = []byte{} // That no call is wanted is worth recording too.
+		}
 	case unread:
 		if data, err = c.decoders[e.Type](e.Value); err != nil {
 			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)

@@ -15,39 +15,62 @@ import (
 // Calls and timers are derived by folding, so another release may derive them at other events, and thus with other
 // keys. Each event therefore records those that its writer's state asks for after it, and those that it has ended:
 //
-//	ce_effects: CHECKSUM call:charge=KEY,done,ended timer:remind=KEY
+//	ce_effects: CHECKSUM FOLD call:charge=KEY,done,ended timer:remind=KEY
 //
 // A fold takes these keys and outcomes in place of its own. For the code that has written the events the two agree,
 // so its rows equal those of version 0.5, which ignores the attribute.
 const (
 	journalAttribute = "effects"
-	maxJournalBytes  = 4<<10 - len("ffffffff ") // The log limits an attribute to 4 KiB.
+	maxJournalBytes  = 4<<10 - len("ffffffff ffffffff ") // The log limits an attribute to 4 KiB.
+	// ownFold replaces FOLD in a decoded attribute if the writer had the reader's declarations and version.
+	ownFold = "own"
 )
 
-// journalPrefix ties the attribute to the id of its event. A correction that an operator appends with the headers of an
+// journalChecksum ties the attribute to the id of its event. A correction that an operator appends with the headers of an
 // earlier event would otherwise bring back that event's keys, and its own call would count as done.
-func journalPrefix(id string) string {
-	return strconv.FormatUint(uint64(crc32.ChecksumIEEE([]byte(id))), 16) + " "
+func journalChecksum(id string) string {
+	return strconv.FormatUint(uint64(crc32.ChecksumIEEE([]byte(id))), 16)
 }
 
-// journalOf returns the entries in an event's attribute, or "" if that was written for another event.
-func journalOf(id string, attribute []byte) string {
-	if entries, isOwn := strings.CutPrefix(string(attribute), journalPrefix(id)); isOwn {
-		return entries
+func (d *Definition) foldID() string { return d.describe().FoldID()[:8] }
+
+// encodeJournal returns the attribute of an event with these entries.
+func (c *Core) encodeJournal(id string, entries []byte) string {
+	return strings.TrimSpace(journalChecksum(id) + " " + c.foldID + " " + string(entries))
+}
+
+// decodeJournal returns an event's attribute without its checksum, or "" if it was written for another event.
+func (c *Core) decodeJournal(id string, attribute []byte) string {
+	checksum, text, _ := strings.Cut(string(attribute), " ")
+	if checksum != journalChecksum(id) {
+		return ""
 	}
-	return ""
+	if fold, entries, _ := strings.Cut(text, " "); fold == c.foldID {
+		return ownFold + " " + entries
+	}
+	return text
 }
 
 // unrecorded has a row for each pending call or timer that no event records, because a refold or another release's event
-// has started it. Its key is the stream, unrecordedPart and the effect. It shares the table of the commands' results, since
-// version 0.5 cannot divide a state with a table that it does not know.
+// has started it. Its key is the stream, unrecordedPart and the effect, and its value is a writer. It shares the table of the
+// commands' results, since version 0.5 cannot divide a state with a table that it does not know.
 var unrecorded = commandResults
 
 const unrecordedPart = "unrecorded"
 
-func isUnrecorded(tx *state.Tx, stream, effect string) bool {
-	_, found := unrecorded.Get(tx, stream, unrecordedPart, effect)
-	return found
+// These are the writers of an event at which an unrecorded occurrence starts.
+const (
+	byOtherFold = "other"
+	// byOwnFold had the same declarations and version, and yet has not asked for it. Its code must have been different.
+	byOwnFold = "own"
+	// byUnknown has recorded nothing, so it may be making the call under another key.
+	byUnknown = "unknown"
+)
+
+// unrecordedWriter returns the writer of an unrecorded occurrence, or "" if there is none.
+func unrecordedWriter(tx *state.Tx, stream, effect string) string {
+	writer, _ := unrecorded.Get(tx, stream, unrecordedPart, effect)
+	return writer
 }
 
 // allUnrecorded yields the stream and the effect of each such row.
@@ -141,6 +164,16 @@ func (j *journal) step(effect string) effectStep {
 	return effectStep{journal: j, effect: effect, ended: ended, recorded: recorded}
 }
 
+func (j *journal) writer() string {
+	switch fold, _, _ := strings.Cut(j.text, " "); fold {
+	case "":
+		return byUnknown
+	case ownFold:
+		return byOwnFold
+	}
+	return byOtherFold
+}
+
 func (j *journal) put(effect string, u unclaimed) {
 	if j.unclaimed == nil {
 		j.unclaimed = map[string]unclaimed{}
@@ -213,8 +246,8 @@ func (s effectStep) record(own, next occurrence, isUnknown bool) {
 		}
 		s.write(next, "")
 	case isUnknown:
-		unrecorded.Put(s.tx, "", s.stream, unrecordedPart, s.effect)
-	case own.key != "" && (next != own || next.done || s.recorded.exists()) && isUnrecorded(s.tx, s.stream, s.effect):
+		unrecorded.Put(s.tx, s.writer(), s.stream, unrecordedPart, s.effect)
+	case own.key != "" && (next != own || next.done || s.recorded.exists()) && unrecordedWriter(s.tx, s.stream, s.effect) != "":
 		unrecorded.Delete(s.tx, s.stream, unrecordedPart, s.effect)
 	}
 	if s.observe != nil {

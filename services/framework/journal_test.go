@@ -126,7 +126,7 @@ type parcelLog struct {
 func (l *parcelLog) fold(r tariff) (Component, *Core) {
 	c := r.component(func(context.Context, string, parcelRound) (bool, error) { return true, nil })
 	d := c.Definition()
-	core := &Core{definition: d, database: state.NewScratch(), decoders: d.Decoders, ledger: &progress.Ledger{}}
+	core := &Core{definition: d, database: state.NewScratch(), decoders: d.Decoders, ledger: &progress.Ledger{}, foldID: d.foldID()}
 	succeed(l.t, core.Fold(slices.Clone(l.records)))
 	return c, core
 }

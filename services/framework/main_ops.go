@@ -198,7 +198,7 @@ func (c *commandLine) rebuild(ctx context.Context, service *Client, _ Status) er
 		if report.FirstDifference != nil {
 			where = fmt.Sprintf(" at %q", report.FirstDifference.Key)
 		}
-		return fmt.Errorf("the rebuilt state differs from the live one%s; if the service's code has changed or events were erased, stop the instance, delete its --data directory and start it again", where)
+		return fmt.Errorf("the rebuilt state differs from the live one%s; if a fold or a condition has changed, raise SetStateVersion; if events were erased, stop the instance, delete its --data directory and start it again", where)
 	case report.State == RebuildSwitched:
 		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state, and now in use\n", report.Events)
 	case report.State == RebuildVerified:

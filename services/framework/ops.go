@@ -125,6 +125,9 @@ func (s *Service) Status(ctx context.Context) Status {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
 	}
+	for _, w := range current.member.workers {
+		w.unrecorded.addTo(&status, w.effect.Name)
+	}
 	if failing := current.member.timers.failing.Load(); failing != nil {
 		status.FailingTimers = failing.count
 		status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; timer %s fails and is retried; the service's log says why", status.Detail, failing.name), "; ")

@@ -139,6 +139,18 @@ func TestWriterGivesUpAMember(t *testing.T) {
 	}
 }
 
+func TestOutsideReaderLacksANewType(t *testing.T) {
+	writer, reader := history("x, x"), reading("x, x")
+	writer.Release.Events = map[string]Event{"e": {Members: Members{".x int"}, Becomes: "f"}, "f": {}}
+	for _, want := range []bool{true, false} {
+		findings := Compare(Program{Components: []Component{writer}, Outsiders: func() []Component { return []Component{reader} }})[0]
+		if strings.Contains(fmt.Sprint(findings), "b in another program reads event e and would skip f") != want {
+			t.Errorf("with the reads %v: got %v", reader.Release.Reads, findings)
+		}
+		reader.Release.Reads = append(reader.Release.Reads, Read{Input: Input{"a", "f"}})
+	}
+}
+
 func TestEntityHasLeftTheProgram(t *testing.T) {
 	entity := func(name string, siblings ...string) Description {
 		return Description{Name: name, Topic: name, Siblings: siblings}

@@ -76,18 +76,18 @@ func (c *comparison) replayEffects(kind Kind) {
 		if !slices.Contains(c.Release.Repeats, effect) {
 			c.rejectRepeats(kind, name)
 		}
-		c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s starts for past events", subject)
-		if kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name] {
-			c.add(Finding{
-				Text:          "no event records the keys of those calls, so wait for them before you deploy if the running release is making them",
-				RollbackLimit: "first wait for the calls that start for past events, because no event records their keys",
-				If:            &Probe{Effect: effect, Fact: Starts},
-			})
+		starts := Finding{Text: subject + " starts for past events", If: &Probe{Effect: effect, Fact: Starts}}
+		isShared := kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name]
+		if isShared {
+			starts.RollbackLimit = "first wait for the calls that start for past events, because no event records their keys"
+		}
+		if c.add(starts); isShared {
+			c.noteIf(&Probe{Effect: effect, Fact: StartsUnknown}, "the running release may be making those calls under other keys, so wait for them before you deploy")
 		}
 		if kind == Call {
 			c.noteIf(&Probe{Effect: effect, Fact: Withdrawn}, "%s is given up in streams for which it may have been sent, so wait for it if its outcome matters", subject)
 		}
-		c.noteIf(&Probe{Effect: effect, Fact: Unmatched}, "stored outcomes of %s match none that the release would have started", subject)
+		c.noteIf(&Probe{Effect: effect, Fact: Unmatched}, "as is usual once a fold or a condition has changed, stored outcomes of %s match none that the release would have started", subject)
 		c.noteIf(&Probe{Effect: effect, Fact: Unclaimed}, "a finished %s that the release has not asked for may count for the stream's next one, which then does not run", subject)
 		if c.IgnoresRecords && has(c.latest().effects(kind), name) {
 			c.add(Finding{
@@ -98,7 +98,7 @@ func (c *comparison) replayEffects(kind Kind) {
 		}
 	}
 	if kind == Call && c.Unrecorded > 0 {
-		c.note("%d pending calls have keys that no event records, so wait for them before you deploy", c.Unrecorded)
+		c.note("%d pending calls have keys that no event records, so wait for them before you deploy, or they may be made twice", c.Unrecorded)
 	}
 }
 

@@ -98,6 +98,7 @@ func (c *comparison) compareOutsideReaders(p Program) {
 		return
 	}
 	for _, name := range names(c.Release.Events) {
+		c.reportOutsideReadersOf(p, name)
 		in, lost := Input{c.Release.Topic, name}, c.latest().Events[name].Members.without(c.Release.Events[name].Members)
 		if len(lost) == 0 || c.Release.Events[name].Custom {
 			continue
@@ -115,6 +116,20 @@ func (c *comparison) compareOutsideReaders(p Program) {
 					c.reject(text, fmt.Sprintf("first deploy that reader without the field or with the tag `json:\",omitempty\"`, or add c.UnrelatedTo(%q) if it no longer runs", reader.Release.Name))
 				}
 			}
+		}
+	}
+}
+
+// reportOutsideReadersOf names the programs that read a replaced event type, and not the one that replaces it.
+func (c *comparison) reportOutsideReadersOf(p Program, name string) {
+	next := c.Release.Events[name].Becomes
+	if next == "" {
+		return
+	}
+	for _, reader := range p.Outsiders() {
+		_, readsOld := reader.Release.read(Input{c.Release.Topic, name})
+		if _, readsNew := reader.Release.read(Input{c.Release.Topic, next}); readsOld && !readsNew {
+			c.note("%s in another program reads event %s and would skip %s, so deploy it first with both", reader.Release.Label(), name, next)
 		}
 	}
 }

@@ -80,6 +80,8 @@ const (
 	Stored Fact = iota + 1
 	// Starts counts the streams in which it is pending after the replay, although no event records that.
 	Starts
+	// StartsUnknown counts the streams of Starts in which it starts at an event whose writer has recorded nothing.
+	StartsUnknown
 	// Unmatched counts the outcomes of occurrences that the replay has never asked for.
 	Unmatched
 	// RepeatsUnmatched counts the streams of Starts that have such an outcome.
