@@ -163,14 +163,9 @@ func (r *run) produceTogether(ctx context.Context, part string, c *Cluster, topi
 		return err
 	}
 	r.reportProgress("measure", 0)
-	before := r.kernel.CPU()
-	f, err := r.measure(ctx, c, func(m *meter) error { return send(m, r.config.Records) })
+	f, err := r.measureWithLoad(ctx, c, func(m *meter) error { return send(m, r.config.Records) })
 	if err != nil {
 		return err
-	}
-	// A latency says something about the distance only if the machine had CPU time to spare.
-	if after := r.kernel.CPU(); after.total > before.total {
-		f.figures[FigureBusy] = (after.busy - before.busy) / (after.total - before.total)
 	}
 	f.part = part
 	return r.report(f)

@@ -35,6 +35,13 @@ func (h *histogram) Record(latency time.Duration) {
 	_ = h.counted.RecordValue(micros) // It cannot fail for a value within the range.
 }
 
+// Reset forgets all latencies.
+func (h *histogram) Reset() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.counted.Reset()
+}
+
 // Distribution returns the latencies at all quantiles, or nil if nothing was counted.
 func (h *histogram) Distribution() []Quantile {
 	h.mu.Lock()

@@ -159,9 +159,14 @@ func (r *run) measureRead(ctx context.Context, c *Cluster, read mixedRead) (f me
 		bytes := float64(r.kernel.Counts(c.processes()).readBytes - counts.readBytes)
 		f.figures[FigureReadBytes], f.figures[FigureReadRatio] = bytes/megabyte, bytes/float64(fetched.Load())
 		f.figures[FigureReads] = float64(r.kernel.Disk(r.disk).reads - disk.reads)
+		f.figures[FigureVolumeTime] = volumeSeconds(bytes, f.figures[FigureReads])
 	}
 	return f, nil
 }
+
+// volumeSeconds returns how long a cloud volume with 3,000 IOPS and 125 MB/s would need for some reads.
+// Such a volume counts a large read as one operation for each 256 KiB, which is never the tighter limit.
+func volumeSeconds(bytes, reads float64) float64 { return max(bytes/125e6, reads/3000) }
 
 // endOffsets returns the end of each partition of a topic.
 func endOffsets(ctx context.Context, c *Cluster, topic string) (map[int32]int64, error) {

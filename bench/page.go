@@ -27,6 +27,7 @@ var columns = [][]column{
 		{head: "read from disk, MB", figure: FigureReadBytes},
 		{head: "per byte fetched", figure: FigureReadRatio},
 		{head: "disk reads", figure: FigureReads},
+		{head: "on a cloud volume, s (calculated)", figure: FigureVolumeTime},
 		{head: "written by a node, B/B", figure: FigureWriteRatio},
 		{head: "rate / version", figure: FigurePlainRatio},
 		{head: "rate / Kafka protocol", figure: FigureBatchedRatio},

@@ -97,6 +97,7 @@ const (
 	FigureReadBytes  = "read_mb"     // that all nodes have read from the disk
 	FigureReadRatio  = "read_ratio"  // those bytes, divided by the bytes that the clients have fetched
 	FigureReads      = "disk_reads"  // requests that the disk has completed
+	FigureVolumeTime = "volume_s"    // calculated: how long an ordinary cloud volume would need for those bytes and requests
 	FigureWriteRatio = "write_ratio" // bytes that a node has written to the disk per byte of values
 )
 

@@ -26,7 +26,7 @@ type run struct {
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
 	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog,
-		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance:
+		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance, KindFleet:
 		return true
 	}
 	return false
@@ -47,6 +47,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.catchUp(ctx)
 	case KindMixed:
 		return r.readMixed(ctx)
+	case KindFleet:
+		return r.fleet(ctx)
 	case KindAppend:
 		return r.appendEvents(ctx)
 	case KindSubscribe:
@@ -203,6 +205,17 @@ func (r *run) measure(ctx context.Context, c *Cluster, work func(*meter) error) 
 	}
 	f.latency, f.timeline = m.latency.Distribution(), m.Timeline()
 	return f, c.Check()
+}
+
+// measureWithLoad is measure for a fixed rate. Its latencies and batches say little unless the machine had CPU time
+// to spare, so it adds the FigureBusy.
+func (r *run) measureWithLoad(ctx context.Context, c *Cluster, work func(*meter) error) (measurement, error) {
+	before := r.kernel.CPU()
+	f, err := r.measure(ctx, c, work)
+	if after := r.kernel.CPU(); err == nil && after.total > before.total {
+		f.figures[FigureBusy] = (after.busy - before.busy) / (after.total - before.total)
+	}
+	return f, err
 }
 
 // produce measures one producer with the shared cluster.

@@ -13,6 +13,7 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureReadBytes, "disk: %.1f MB"},
 	{FigureReadRatio, "%.2f B/B"},
 	{FigureReads, "%.0f reads"},
+	{FigureVolumeTime, "%.1f s on a cloud volume (calculated)"},
 	{FigureWriteRatio, "%.2f B/B written by each node"},
 	{FigureServerCPU, "CPU-s/GB: nodes %.2f"},
 	{FigureClientCPU, "client %.2f"},

@@ -110,15 +110,22 @@ func (r *run) produceAndTail(ctx context.Context, c *Cluster, topic string) (f m
 		received := func(c *tailingConsumer) int64 { return c.received.Load() }
 		return awaitConsumers(ctx, consumers, received, m.records.Load())
 	})
+	if err == nil {
+		f.figures.addEndToEnd(latency)
+	}
+	return f, err
+}
+
+// addEndToEnd adds the latencies from the producers to the consumers.
+func (f Figures) addEndToEnd(latency *histogram) {
 	for _, point := range latency.Distribution() {
 		switch point.Q {
 		case 0.5:
-			f.figures[FigureEndToEndP50] = point.Ms
+			f[FigureEndToEndP50] = point.Ms
 		case 0.99:
-			f.figures[FigureEndToEndP99] = point.Ms
+			f[FigureEndToEndP99] = point.Ms
 		}
 	}
-	return f, err
 }
 
 // tailTimeout is how long consumers may take to read what was acknowledged.

@@ -15,6 +15,7 @@ const (
 	KindRecovery    = "recovery"    // restart after all nodes were killed, with data on disk
 	KindCatchUp     = "catch-up"    // an existing topic is read
 	KindMixed       = "mixed"       // parts of a log that several topics share are read
+	KindFleet       = "fleet"       // many small producers and groups on many topics, over TLS
 	KindAppend      = "append"      // conditional appends to streams
 	KindTail        = "tail"        // one producer, and tailing consumers
 	KindTransaction = "transaction" // one producer that commits transactions
@@ -209,6 +210,10 @@ func Workloads() []Config {
 		{
 			Name: "cold-replay", ID: "B28", Title: "replay of 0.4 and 4 GB from a bucket, beside a plain download", Kind: KindColdReplay, Nodes: 3, Partitions: 12,
 			RecordBytes: 1000, Linger: 5 * time.Millisecond, DataBytes: 4e9, Clients: 16, Delay: bucketDelay, Pairs: 3,
+		},
+		{
+			Name: "fleet", ID: "B31", Title: "120 producers and 60 groups on 30 topics, with compressed JSON over TLS", Kind: KindFleet, Nodes: 3, Partitions: 6,
+			Records: 30_000, Warm: 10_000, Rate: 2_000, Clients: 120, Linger: 5 * time.Millisecond, Pairs: 3,
 		},
 		{
 			Name: "link", ID: "B29", Title: "stela link copies 0.15 and 1.5 GB from Kafka, beside MirrorMaker 2", Kind: KindLink, Nodes: 3, Partitions: 12,
