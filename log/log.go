@@ -43,7 +43,7 @@ type Config struct {
 	Incarnation  [16]byte      // of the node's disk; segments of another incarnation are rejected
 	SegmentBytes int64         // 64 KiB to 1 GiB, 0 for 64 MiB
 	TailBytes    int64         // memory for the newest entries of all shards, 0 for 32 MiB
-	ReadBytes    int64         // most memory for reading ahead of lagging consumers, at least 1 MiB; 0 for 128 MiB, negative for none
+	ReadBytes    int64         // memory for lagging consumers if none is spare, at least 1 MiB; 0 for 128 MiB, negative for none
 	Pool         *frame.Pool   // source of all frames
 	Direct       bool          // use direct I/O for writes and read-ahead if the file system supports it
 	Logger       *slog.Logger  // default: none
@@ -52,9 +52,10 @@ type Config struct {
 	Ballast      *Ballast      // space for required writes on a full disk; nil for none
 	AcceptLoss   bool          // the newest segments may be lost, with the markers that allowed the removal of older ones
 
-	// RecentLimit returns how much memory the entries of the last minutes may take, given what they
-	// hold now (see Shard.KeepRecent). One goroutine calls it a few times a second. nil keeps none.
-	RecentLimit func(held int64) int64
+	// SpareLimit returns how much memory the caches may take for the entries of the last minutes (see
+	// Shard.KeepRecent) and for extents beyond ReadBytes, given what they hold now. It is called a few
+	// times a second, and never concurrently. nil gives them none.
+	SpareLimit func(held int64) int64
 }
 
 const (
@@ -99,6 +100,7 @@ type Log struct {
 	tail        *tailCache
 	recent      *recentCache
 	readAhead   *readAheadCache
+	spare       *spareMemory
 	repairer    *repairer
 	writer      *writer
 	removed     *removedSegments
@@ -136,6 +138,7 @@ func Open(config Config) (*Log, error) {
 	}
 	l.readAhead = newReadAheadCache(l, config.ReadBytes)
 	l.recent = newRecentCache(l)
+	l.spare = &spareMemory{log: l, wake: make(chan struct{}, 1)}
 	l.repairer = newRepairer(l)
 	l.readers.onRepair = l.repairer.onHeaderCorrected
 	l.direct.Store(config.Direct)
@@ -203,9 +206,7 @@ func (l *Log) start(r *recovery, active *segmentOutput) {
 	if !l.config.AcceptLoss { // FindDamage must still see the damaged headers.
 		l.repairer.start()
 	}
-	if l.config.RecentLimit != nil {
-		l.recent.done.Go(l.recent.run) // until Close
-	}
+	l.spare.done.Go(l.spare.run) // until Close
 }
 
 // Shard returns a shard of the log. Calls with the same number return the same Shard; any number is
@@ -331,7 +332,7 @@ func (l *Log) Close() error {
 	err := l.writer.close()
 	l.failure.set(ErrClosed)
 	l.wakeAll()
-	l.recent.done.Wait()
+	l.spare.done.Wait()
 	l.tail.close()
 	l.readAhead.close()
 	l.readers.close()

@@ -222,6 +222,12 @@ func (s *Shard) cached(pos record.Position) ([]byte, *frame.Frame, bool) {
 	return s.log.recent.get(s.number, pos)
 }
 
+// uncache drops a segment's entries from the recent cache and from the extents.
+func (l *Log) uncache(number int64) {
+	l.readAhead.removeSegment(number)
+	l.recent.removeSegment(number)
+}
+
 // slicePayload returns a part of a payload in memory. After an error it has released the frame.
 func slicePayload(payload []byte, f *frame.Frame, i record.Index, start, bytes uint32) ([]byte, *frame.Frame, error) {
 	if uint64(start)+uint64(bytes) > uint64(len(payload)) {

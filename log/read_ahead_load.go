@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"syscall"
+	"time"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
@@ -13,8 +14,9 @@ import (
 // A partialRecord is the beginning of an extent's first record, which did not fit in the previous extent. frame
 // is retained for the loading goroutine; it may be nil.
 type partialRecord struct {
-	frame *frame.Frame
-	bytes []byte
+	frame  *frame.Frame
+	bytes  []byte
+	source *extent // the previous extent, if it is still being loaded
 }
 
 // load reads and checks an extent. It starts loading the next one before the check, so that disk and processor
@@ -32,7 +34,7 @@ func (a *readAheadCache) load(e *extent, partial partialRecord) {
 	commands, end := indexRecords(&file, f.Bytes(), e.start)
 	if end > e.start {
 		prefetch := a.setRecordsEnd(e, end)
-		a.prefetch(end, prefetch, partialRecord{frame: f, bytes: f.Bytes()[end-e.start:]})
+		a.prefetch(end, prefetch, partialRecord{frame: f, bytes: f.Bytes()[end-e.start:], source: e})
 		if requested := a.publishEnd(e); requested > prefetch { // by a reader in the meantime
 			a.prefetch(end, requested, partialRecord{})
 		}
@@ -71,17 +73,18 @@ func (a *readAheadCache) finishLoad(e *extent, f *frame.Frame, commands []cached
 	close(e.loaded)
 	a.loading--
 	e.end = end
-	if e.segmentRemoved || a.closed || end == e.start {
-		a.removeExtent(e)
+	if e.isStale || a.closed || end == e.start {
+		a.extents.remove(e)
 		if f != nil {
 			f.Release()
 		}
 	} else {
-		a.clock++
-		e.frame, e.commands, e.used = f, commands, a.clock
+		a.now = time.Now()
+		e.frame, e.commands, e.usedAt, e.use = f, commands, a.now, a.extents.byUse.PushBack(e)
 		for i := range commands {
 			e.batchBytes += int64(commands[i].body)
 		}
+		a.beginTrial(e)
 		a.log.stats.extents.Add(1)
 	}
 	if a.closed && a.loading == 0 {
@@ -92,7 +95,7 @@ func (a *readAheadCache) finishLoad(e *extent, f *frame.Frame, commands []cached
 // read reads the data of an extent after the partial record. If the extent's first record is larger than the
 // extent, it reads that whole record.
 func (a *readAheadCache) read(file *segment.File, e *extent, partial partialRecord) (*frame.Frame, error) {
-	f := a.frame(int(e.end - e.start))
+	f := a.pool.Get(int(e.end - e.start))
 	n := 0
 	if partial.frame != nil {
 		n = copy(f.Bytes(), partial.bytes)
@@ -109,7 +112,7 @@ func (a *readAheadCache) read(file *segment.File, e *extent, partial partialReco
 			f.Release()
 			return nil, fmt.Errorf("record of %d bytes at %d exceeds the cache: %w", size, e.start, ErrNotFound)
 		}
-		large := a.frame(int(size))
+		large := a.pool.Get(int(size))
 		copy(large.Bytes(), f.Bytes())
 		f.Release()
 		f, _, err = a.readMissing(file, e.start, large, n)
@@ -126,7 +129,7 @@ func (a *readAheadCache) growExtent(e *extent, size int64) bool {
 	if memory > a.limit/2 || !a.evictFor(memory-e.memory) {
 		return false
 	}
-	a.bytes += memory - e.memory
+	a.extents.bytes += memory - e.memory
 	e.memory, e.end = memory, e.start+record.Position(size)
 	return true
 }
@@ -148,8 +151,8 @@ func (a *readAheadCache) readMissing(file *segment.File, at record.Position, f *
 	return f, have, nil
 }
 
-// readFile reads up to len(b) bytes at offset. It uses direct I/O if the log does, since the data is unlikely to
-// be read again soon.
+// readFile reads up to len(b) bytes at offset. It uses direct I/O if the log does, since the page cache
+// would only hold a second copy.
 func (a *readAheadCache) readFile(path string, b []byte, offset int64) (n int, err error) {
 	if !a.log.direct.Load() {
 		file, err := a.log.config.FS.Open(path)

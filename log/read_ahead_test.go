@@ -91,22 +91,22 @@ func checkBounds(t testing.TB, l *Log) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	sum := int64(0)
-	for i, e := range a.extents {
-		sum += e.memory
-		if e.frame != nil && int64(e.frame.Memory()) != e.memory {
-			t.Errorf("an extent takes %d bytes and counts for %d", e.frame.Memory(), e.memory)
-		}
-		if e.end > durable {
-			t.Errorf("an extent ends at %d, durable is %d", e.end, durable)
-		}
-		for _, other := range a.extents[:i] {
-			if e.start < other.end && other.start < e.end {
-				t.Errorf("extents %d to %d and %d to %d overlap", e.start, e.end, other.start, other.end)
+	for _, extents := range a.extents.bySegment {
+		for i, e := range extents {
+			sum += e.memory
+			if e.frame != nil && int64(e.frame.Memory()) != e.memory {
+				t.Errorf("an extent takes %d bytes and counts for %d", e.frame.Memory(), e.memory)
+			}
+			if e.end > durable {
+				t.Errorf("an extent ends at %d, durable is %d", e.end, durable)
+			}
+			if i > 0 && e.start < extents[i-1].end {
+				t.Errorf("the extent at %d overlaps the one from %d to %d", e.start, extents[i-1].start, extents[i-1].end)
 			}
 		}
 	}
-	if sum != a.bytes || a.bytes > a.limit {
-		t.Errorf("%d bytes, counted as %d, limit %d", sum, a.bytes, a.limit)
+	if sum != a.extents.bytes || sum > a.limit {
+		t.Errorf("%d bytes, counted as %d, limit %d", sum, a.extents.bytes, a.limit)
 	}
 }
 
@@ -346,7 +346,7 @@ func TestOldestExtentIsEvicted(t *testing.T) {
 		checkBounds(t, l)
 		for i := range runs {
 			a.mu.Lock()
-			if found := a.find(runs[i].info.Position) != nil; found != slices.Contains(want, i) {
+			if found := a.extents.find(runs[i].info.Position) != nil; found != slices.Contains(want, i) {
 				t.Errorf("extent %d is cached: %v, want %d", i, found, want)
 			}
 			a.mu.Unlock()
@@ -362,7 +362,7 @@ func TestOldestExtentIsEvicted(t *testing.T) {
 	load(6)
 	checkCached(0, 4, 6)
 	a.mu.Lock()
-	a.markUsed(a.find(runs[4].info.Position))
+	a.markUsed(a.extents.find(runs[4].info.Position))
 	a.mu.Unlock()
 	load(8)
 	checkCached(4, 6, 8)
@@ -438,17 +438,17 @@ func TestIdleExtentsAreReleased(t *testing.T) {
 		runs := lagReaders(t, l, 400, 3000)
 		for range 10 {
 			runs[0].check(t)
-			time.Sleep(readAheadIdleTimeout / 2)
+			time.Sleep(cacheAge / 2)
 		}
 		if stats := l.Stats().Extents; stats.Loaded != 1+prefetchExtents || stats.Memory == 0 {
 			t.Errorf("while in use: %+v", stats)
 		}
-		time.Sleep(readAheadIdleTimeout)
+		time.Sleep(cacheAge)
 		if stats := l.Stats().Extents; stats.Memory != 0 {
 			t.Errorf("when idle: %+v", stats)
 		}
 		runs[0].check(t)
-		time.Sleep(2 * readAheadIdleTimeout)
+		time.Sleep(2 * cacheAge)
 		if stats := l.Stats().Extents; stats.Memory != 0 || stats.Loaded != 2*(1+prefetchExtents) {
 			t.Errorf("the second time: %+v", stats)
 		}

@@ -13,18 +13,16 @@ import (
 )
 
 // recentCache keeps commands for consumers after they have left the tail cache, in memory that
-// nothing else needs (Config.RecentLimit). A goroutine packs copies of them into large chunks, so
+// nothing else needs (see spareMemory). A goroutine packs copies of them into large chunks, so
 // that appends never wait for fresh memory, and evicting a chunk really frees it.
 type recentCache struct {
 	log  *Log
 	pool *frame.Pool
-	wake chan struct{}
-	done sync.WaitGroup
 
 	// filling is held while the cache is changed, so that a segment cannot be purged between the
 	// copying of an entry and its publication. It is locked before mu, and guards the next fields.
 	filling    sync.Mutex
-	limit      int64     // the latest result of Config.RecentLimit
+	limit      int64     // its part of the spare memory
 	growAfter  time.Time // when the cache may next touch fresh memory
 	spareSince time.Time // when the pool last had no spare chunk
 
@@ -56,7 +54,7 @@ type recentEntry struct {
 
 func newRecentCache(l *Log) *recentCache {
 	return &recentCache{
-		log: l, pool: l.config.Pool.NewSibling(math.MaxInt64), wake: make(chan struct{}, 1),
+		log: l, pool: l.config.Pool.NewSibling(math.MaxInt64),
 		chunksByShard: map[record.Shard][]*chunk{},
 	}
 }
@@ -64,6 +62,9 @@ func newRecentCache(l *Log) *recentCache {
 // KeepRecent sets whether the shard's new entries stay in spare memory. That pays off only on the
 // node from which consumers read them.
 func (s *Shard) KeepRecent(keep bool) { s.keepRecent.Store(keep) }
+
+// IsRecent reports whether the recent cache has the entry at a position.
+func (s *Shard) IsRecent(position record.Position) bool { return s.log.recent.has(s.number, position) }
 
 // get returns an entry's payload and its frame, which the caller releases, or false. The first read
 // of an entry verifies its checksums; a damaged copy counts as missing.

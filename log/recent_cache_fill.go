@@ -11,10 +11,6 @@ import (
 const (
 	// RecentChunkBytes is the unit in which the recent cache takes and returns memory.
 	RecentChunkBytes = 8 << 20
-	// recentAge is how long entries stay in the recent cache.
-	recentAge = 5 * time.Minute
-	// recentCheckInterval is how often a cache that is in use asks for its limit.
-	recentCheckInterval = 250 * time.Millisecond
 	// recentWakeBytes is how much is appended before the entries are copied together.
 	recentWakeBytes = 2 << 20
 
@@ -31,7 +27,7 @@ const (
 // add notes records that a shard has added to the tail cache, and their memory there. Those of every
 // shard count towards waking the goroutine, because they push pending entries out of the tail cache.
 func (r *recentCache) add(items []queuedRecord, memory int64, keep bool) {
-	if r.log.config.RecentLimit == nil {
+	if r.log.config.SpareLimit == nil {
 		return
 	}
 	r.mu.Lock()
@@ -45,33 +41,7 @@ func (r *recentCache) add(items []queuedRecord, memory int64, keep bool) {
 	r.sinceWake += memory
 	if len(r.pending) > 0 && r.sinceWake >= min(recentWakeBytes, r.log.config.TailBytes/4) {
 		r.sinceWake = 0
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// run fills and shrinks the cache until the log closes. No timer runs while the cache is unused.
-func (r *recentCache) run() {
-	var check <-chan time.Time
-	for {
-		select {
-		case <-r.wake:
-			if check == nil {
-				r.resize(r.log.config.RecentLimit(r.pool.Bytes()))
-				check = time.After(recentCheckInterval)
-			}
-			r.copyPending()
-		case <-check:
-			r.resize(r.log.config.RecentLimit(r.pool.Bytes()))
-			if check = nil; r.pool.Bytes() > 0 {
-				check = time.After(recentCheckInterval)
-			}
-		case <-r.log.closing:
-			r.resize(0)
-			return
-		}
+		r.log.spare.signal()
 	}
 }
 
@@ -81,7 +51,7 @@ func (r *recentCache) resize(limit int64) {
 	defer r.filling.Unlock()
 	r.limit = limit
 	for i, c := range slices.Backward(r.chunks) {
-		if len(c.entries) == 0 || time.Since(c.written) > recentAge {
+		if len(c.entries) == 0 || time.Since(c.written) > cacheAge {
 			r.evict(i)
 		}
 	}
@@ -92,7 +62,7 @@ func (r *recentCache) resize(limit int64) {
 	if r.pool.Bytes() == r.bytes {
 		r.spareSince = time.Now()
 	}
-	if r.pool.Bytes() > limit || time.Since(r.spareSince) > recentAge {
+	if r.pool.Bytes() > limit || time.Since(r.spareSince) > cacheAge {
 		r.pool.Trim()
 	}
 }

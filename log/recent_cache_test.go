@@ -22,7 +22,7 @@ func openWithRecent(t *testing.T) (*Log, *atomic.Int64) {
 	limit.Store(2 * RecentChunkBytes)
 	config := testConfig(vfs.NewMem())
 	config.SegmentBytes, config.TailBytes, config.ReadBytes = 1<<20, 1<<20, -1
-	config.RecentLimit = func(int64) int64 { return limit.Load() }
+	config.SpareLimit = func(int64) int64 { return limit.Load() }
 	l := open(t, config)
 	l.Shard(1).KeepRecent(true)
 	return l, limit
@@ -76,9 +76,9 @@ func TestRecentCacheFollowsItsLimit(t *testing.T) {
 		f.Release()
 		wantChunks(time.Second, 1)
 		wantDiskReads(t, l, runs, 32)
-		wantChunks(recentAge, 1) // It is spare now.
+		wantChunks(cacheAge, 1) // It is spare now.
 		wantDiskReads(t, l, runs[:34], 34)
-		wantChunks(recentAge, 0)
+		wantChunks(cacheAge, 0)
 
 		limit.Store(0)
 		appendLarge(t, l.Shard(1), 1)
@@ -140,7 +140,7 @@ func TestRecentCacheForgetsErasedEntries(t *testing.T) {
 					noError(t, l.Remove(info.Number))
 				}
 			}
-			time.Sleep(recentAge + time.Second)
+			time.Sleep(cacheAge + time.Second)
 			if held := l.Stats().RecentBytes; held != 0 {
 				t.Errorf("%d bytes are held for removed segments", held)
 			}

@@ -191,7 +191,7 @@ func (rp *repairer) rebuildAndWrite(pending *pendingRepair, s *Shard, info Entry
 		if restored.imported {
 			// A purge goes by the footer on disk, so no cache may keep the old one.
 			rp.log.tail.remove(info.Position)
-			rp.log.recent.removeSegment(SegmentOf(info.Position))
+			rp.log.uncache(SegmentOf(info.Position))
 			s.repairs.Add(1)
 		}
 		s.repairing.Add(-1)

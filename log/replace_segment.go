@@ -52,8 +52,7 @@ func (l *Log) replaceSegment(number int64, edits []purgeEdit) error {
 		return l.failOnSyncError(errors.Join(err, fs.Remove(temporary)))
 	}
 	l.readers.reopen(number)
-	l.readAhead.removeSegment(number)
-	l.recent.removeSegment(number)
+	l.uncache(number)
 	for i := range edits {
 		l.tail.remove(edits[i].header.Position)
 		l.repairer.clearDamage(edits[i].header.Position)

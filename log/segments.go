@@ -73,8 +73,7 @@ func (l *Log) Remove(number int64) error {
 		return l.failOnSyncError(fmt.Errorf("remove segment %d: %w", number, err))
 	}
 	l.writer.removePart(number)
-	l.readAhead.removeSegment(number)
-	l.recent.removeSegment(number)
+	l.uncache(number)
 	l.repairer.removeSegment(number)
 	unread := l.readers.beginRemoval(number)
 	defer l.readers.endRemoval()

@@ -41,8 +41,8 @@ func pooledBufferBytes() int64 { return memoryDefault(32<<20, 16) }
 // httpBytesInFlight is gateway.Config.MaxBytesInFlight. Two of the largest bodies always fit.
 func httpBytesInFlight() int { return int(max(8<<20, memoryDefault(64<<20, 16))) }
 
-// recentLimit returns log.Config.RecentLimit for the system whose files are in root.
-func (c Config) recentLimit(root fs.FS) func(held int64) int64 {
+// spareLimit returns log.Config.SpareLimit for the system whose files are in root.
+func (c Config) spareLimit(root fs.FS) func(held int64) int64 {
 	if c.RecentBytes <= 0 {
 		return nil
 	}

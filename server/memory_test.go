@@ -36,7 +36,7 @@ func TestMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestRecentLimit(t *testing.T) {
+func TestSpareLimit(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	t.Cleanup(func() { debug.SetMemoryLimit(before) })
 	machine := func(available string) fstest.MapFS {
@@ -54,11 +54,11 @@ func TestRecentLimit(t *testing.T) {
 		"unknown and configured": {nil, 256 << 20, math.MaxInt64, 256 << 20},
 	} {
 		debug.SetMemoryLimit(test.goLimit)
-		if got := (Config{RecentBytes: test.configured}).withDefaults().recentLimit(test.root)(0); got != test.want {
+		if got := (Config{RecentBytes: test.configured}).withDefaults().spareLimit(test.root)(0); got != test.want {
 			t.Errorf("%s: %d bytes, want %d", name, got, test.want)
 		}
 	}
-	if (Config{}).withDefaults().recentLimit(machine("10485760")) != nil {
+	if (Config{}).withDefaults().spareLimit(machine("10485760")) != nil {
 		t.Error("an embedded node has a recent cache by default")
 	}
 	if (Config{RecentBytes: 1 << 20}).Validate() == nil {

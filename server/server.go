@@ -228,7 +228,7 @@ func (s *Server) openStorage() error {
 	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
-		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, RecentLimit: c.recentLimit(os.DirFS("/")), Direct: c.DirectIO,
+		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(os.DirFS("/")), Direct: c.DirectIO,
 		Pool: s.pool, Logger: s.logger, Fatal: s.fatal, HangTimeout: c.Timing.DiskHang, Ballast: s.ballast,
 	}
 	s.log, err = log.Open(stored)

@@ -31,8 +31,8 @@ const (
 	readExtents                   // the log from its entry on
 )
 
-// A fetchPlan decides how a fetch reads the partitions that are behind. If they fill much of the log,
-// they share its entries or extents. Otherwise the disk reads only their runs.
+// A fetchPlan decides how a fetch reads the partitions that are behind. If they or their neighbours fill much of
+// the log, they share its entries or extents. Otherwise the disk reads only their runs.
 type fetchPlan struct {
 	partitions     []plannedPartition // in the order of the request
 	runs           []index.Run        // holds the runs of all partitions
@@ -46,8 +46,10 @@ type plannedPartition struct {
 	restores  uint64      // of the shard before the lookup; the runs are void once that has changed
 	end       record.Offset
 	rewritten bool
+	density   float64 // the share of the log that its next runs fill
 	method    readMethod
-	announced int // how many of the runs the kernel is loading
+	isWide    bool // its method loads mostly what other readers will want
+	announced int  // how many of the runs the kernel is loading
 	// until is where the fetch leaves the partition, or 0. The next plan joins the reads of further
 	// small runs with those of their neighbours in other partitions.
 	until record.Offset
@@ -85,17 +87,17 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 		requested := &request.Partitions[planned.at]
 		planned.runs = plan.lookUp(f.broker.config.Index, requested, min(share, requested.MaxBytes))
 		if planned.isInLogOrder() {
-			planned.method = readExtents
-			density += f.density(planned)
+			planned.method, planned.density = readExtents, f.density(planned)
+			density += planned.density
 		}
+	}
+	if density < log.DenseShare {
+		f.keepWideReads(plan, request)
 	}
 	var reads log.ReadPlan
 	for i := range plan.partitions {
 		planned := &plan.partitions[i]
 		requested := &request.Partitions[planned.at]
-		if density < log.DenseShare {
-			planned.method = readRuns
-		}
 		if planned.method != readRuns && (plan.furthestBehind == 0 || planned.runs[0].Position < plan.furthestBehind) {
 			plan.furthestBehind = planned.runs[0].Position
 		}
@@ -156,6 +158,9 @@ func (f *fetchPass) checkBehind(requested *FetchPartition) (plannedPartition, bo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if restores%2 != 0 || p.load() != nil || offset < p.row.LocalStart() || offset >= p.highWatermark {
+		return plannedPartition{}, false
+	}
+	if f.committed && offset >= p.stableOffset() { // It waits for a transaction, and must not hold up the others.
 		return plannedPartition{}, false
 	}
 	for i := range p.recent {

@@ -58,6 +58,8 @@ type partitionState struct {
 	converted, indexed atomic.Bool
 	// queuedForRepartition counts the batches of this partition's producers that wait at the repartitioner.
 	queuedForRepartition atomic.Int32
+	// readSparselyAt is when a fetch last wanted a few of its runs from the disk, in Unix seconds. See fetch_wide.go.
+	readSparselyAt atomic.Int64
 
 	mu                 sync.Mutex // guards the fields up to waiters: what is applied
 	loaded             bool
@@ -162,8 +164,8 @@ type partitionTable struct {
 // partitionCacheSize is a power of two. The numbers of a topic's partitions follow each other, so that few share a place.
 const partitionCacheSize = 8 << 10
 
-// get returns the state of a partition, making it when it is not there.
-func (t *partitionTable) get(id record.Partition, s *shard) *partitionState {
+// find returns the state of a partition, or nil if it was not touched.
+func (t *partitionTable) find(id record.Partition) *partitionState {
 	cached := &t.cache[id%partitionCacheSize]
 	if p := cached.Load(); p != nil && p.id == id {
 		return p
@@ -174,6 +176,12 @@ func (t *partitionTable) get(id record.Partition, s *shard) *partitionState {
 		cached.Store(p)
 	}
 	t.mu.RUnlock()
+	return p
+}
+
+// get returns the state of a partition, making it when it is not there.
+func (t *partitionTable) get(id record.Partition, s *shard) *partitionState {
+	p := t.find(id)
 	if p != nil {
 		return p
 	}

@@ -31,10 +31,7 @@ func (m *shardStateMachine) applyQueue(body []byte) error {
 
 // wake ends the waits for a partition.
 func (t *partitionTable) wake(id record.Partition) {
-	t.mu.RLock()
-	p := t.table[id]
-	t.mu.RUnlock()
-	if p != nil {
+	if p := t.find(id); p != nil {
 		p.mu.Lock()
 		p.wakes++
 		p.waiters.completeAll()

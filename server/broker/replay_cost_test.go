@@ -95,9 +95,10 @@ func (f meteredFile) load(offset, bytes int64, copied int) {
 // those of the busy topic "clicks".
 type mixedHistory struct {
 	*testNode
-	disk  *meteredDisk
-	level uint32   // at which the node is held from its next start; 0 for the newest
-	keys  []string // one for each partition of "es"
+	disk      *meteredDisk
+	level     uint32   // at which the node is held from its next start; 0 for the newest
+	readBytes int64    // of the log from its next start
+	keys      []string // one for each partition of "es"
 }
 
 const smallPartitions = 4
@@ -105,7 +106,7 @@ const smallPartitions = 4
 func newMixedHistory(t *testing.T, level uint32, clickPartitions int32, configs ...string) *mixedHistory {
 	h := &mixedHistory{level: level, keys: make([]string, smallPartitions)}
 	c := newTestCluster(t, 1, func(c *testConfig) {
-		c.tail, c.settings.HeldLevel = 4<<10, h.level
+		c.tail, c.settings.HeldLevel, c.readBytes = 4<<10, h.level, h.readBytes
 		c.disk = func(fs vfs.FS) vfs.FS {
 			h.disk = &meteredDisk{FS: fs}
 			return h.disk

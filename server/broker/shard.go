@@ -163,6 +163,12 @@ func (s *shard) close() {
 	s.running.Wait()
 }
 
+func (s *shard) isLeading() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leading
+}
+
 func (s *shard) isClosed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

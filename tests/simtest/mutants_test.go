@@ -262,6 +262,12 @@ var mutants = []mutant{
 		faults: "power,partition", seeds: 4,
 	},
 	{
+		name: "a purge leaves the erased batch in the read cache", file: "log/read.go",
+		from:   "l.readAhead.removeSegment(number)",
+		to:     "",
+		faults: "restart", seeds: 10,
+	},
+	{
 		name: "the filter of streams misses those that are flushed", file: "log/index/flush.go",
 		from:   "ix.addToStreamFilter(tables)",
 		to:     "",

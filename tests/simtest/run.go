@@ -239,6 +239,13 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	var unsubscribe func()
 	r.subscribers, unsubscribe = r.work.subscribe(ctx)
 	defer unsubscribe()
+	var cached *person
+	if r.Seed%5 == 0 && r.tiering == nil {
+		cached = &person{stream: "person-cached"}
+		if err := cached.write(ctx, r.work, "first"); err != nil {
+			return err
+		}
+	}
 	for number := range episodes {
 		if number%2 == 0 { // This leaves an episode in which the person's first event may be moved.
 			r.erased = append(r.erased, &person{stream: fmt.Sprint("person-", number)})
@@ -261,6 +268,11 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 		}
 		if len(r.cluster.Problems()) > 0 {
 			return nil
+		}
+	}
+	if cached != nil {
+		if err := r.eraseCachedPerson(ctx, cached); err != nil {
+			return err
 		}
 	}
 	r.work.Stop()
