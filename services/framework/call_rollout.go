@@ -112,19 +112,19 @@ func (w *worker) mustWait(tx *state.Tx, stream string) bool {
 
 // publishUnrecorded tells the next release's plan about the unrecorded calls, which its fold may not derive. The count
 // is stored under the first owned partition, so that the next owner replaces that of an instance that has died.
-func (m *groupMember) publishUnrecorded(ctx context.Context) {
+func (g *groupMember) publishUnrecorded(ctx context.Context) {
 	var count int64
-	for _, w := range m.workers {
+	for _, w := range g.workers {
 		count += w.unrecorded.allCount.Load()
 	}
 	var entries []checkpoints.Entry
-	for _, partition := range slices.Sorted(maps.Keys(m.owner.term.Load().owned)) {
-		if m.shared.UnrecordedIn(partition) != count {
+	for _, partition := range slices.Sorted(maps.Keys(g.owner.term.Load().owned)) {
+		if g.shared.UnrecordedIn(partition) != count {
 			entries = append(entries, checkpoints.Entry{Partition: partition, Unrecorded: new(count)})
 		}
 		count = 0
 	}
 	if len(entries) > 0 {
-		m.shared.publishProgress(ctx, entries)
+		g.shared.publishProgress(ctx, entries)
 	}
 }
