@@ -190,7 +190,9 @@ func TestSnapshotFromADistantLeaderWithoutAGoodPlan(t *testing.T) {
 			}
 			c.prefer(1, 2)
 			c.awaitLeaders(1, 2)
-			want := c.fill(1, "after", 20, c.large(1, "text", 30, nil))
+			want := c.large(1, "text", 30, nil)
+			c.agree(1, want) // The leader keeps its entries until the distant node has them.
+			want = c.fill(1, "after", 20, want)
 			c.agree(1, want)
 			n := c.nodes[3]
 			n.stop()
