@@ -151,7 +151,17 @@ func TestProgramServes(t *testing.T) {
 	if token == "" {
 		t.Error("the response has no Consistency-Token")
 	}
-	wantResponse(t, second, readJar("a", token), 200, `{"Beans":6}`)
+	// On a busy machine, the other instance may need longer than a read waits. It must never serve an older state.
+	testcluster.Eventually(t, "the other instance has reached the token", func(ctx context.Context) error {
+		response, err := second.Do(ctx, readJar("a", token))
+		if response.Status == http.StatusServiceUnavailable {
+			return err
+		}
+		if response.Status != http.StatusOK || !strings.Contains(string(response.Body), `{"Beans":6}`) {
+			t.Errorf("the other instance responds with %d %s (%v)", response.Status, response.Body, err)
+		}
+		return nil
+	})
 	wantResponse(t, second, fillJar("a", "1", `{"Beans":6}`), 200, `"duplicate":true`)
 	wantResponse(t, second, fillJar("a", "2", `{"Beans":6}`), 409, `"detail":"full"`)
 	wantResponse(t, first, fillJar("%C3%A4%2Fb", "1", `{"Beans":1}`), 200, `"duplicate":false`)
