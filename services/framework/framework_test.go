@@ -18,10 +18,15 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// httpClock is a goroutine that fasthttp starts with its first response and never ends.
-var httpClock = goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.updateServerDate.func1")
+// httpJanitors are goroutines of fasthttp. Its clock never ends, and a closed client's cleaners sleep for up to a minute.
+var httpJanitors = []goleak.Option{
+	goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.updateServerDate.func1"),
+	goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*Client).mCleaner"),
+	goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*HostClient).connsCleaner"),
+	goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*TCPDialer).tcpAddrsClean"),
+}
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(leakCheckGrace{m}, httpClock) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(leakCheckGrace{m}, httpJanitors...) }
 
 // leakCheckGrace gives goroutines time to end. goleak alone waits for half a second, which is too short on a busy
 // machine.
@@ -29,7 +34,7 @@ type leakCheckGrace struct{ *testing.M }
 
 func (m leakCheckGrace) Run() int {
 	code := m.M.Run()
-	for start := time.Now(); time.Since(start) < time.Minute && goleak.Find(httpClock) != nil; {
+	for start := time.Now(); time.Since(start) < time.Minute && goleak.Find(httpJanitors...) != nil; {
 		continue
 	}
 	return code
