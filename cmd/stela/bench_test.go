@@ -268,9 +268,6 @@ func TestBenchMixedReads(t *testing.T) {
 
 // A tiny version of the workload with regions measures each of its parts.
 func TestBenchDistance(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts three clusters")
-	}
 	workloads, err := bench.WorkloadsNamed([]string{"distance"})
 	if err != nil {
 		t.Fatal(err)
