@@ -85,25 +85,6 @@ func (r *run) readMixed(ctx context.Context) error {
 	return nil
 }
 
-// emptyCaches leaves a cluster's data only on the disk. Stela has caches of its own, so it restarts.
-func (r *run) emptyCaches(ctx context.Context, instance *clusterInstance, topic string) error {
-	if isStela(r.peer.System) {
-		instance.Stop()
-		if err := instance.Start(instance.log); err != nil {
-			return err
-		}
-		for _, node := range instance.Nodes {
-			if err := untilAck(ctx, instance.Cluster, node.checkReady); err != nil {
-				return err
-			}
-		}
-		if _, err := instance.Leader(ctx, topic); err != nil {
-			return err
-		}
-	}
-	return evictFiles(instance.dir)
-}
-
 // warmReads repeats the warm parts for a while. A JVM takes several passes to reach its speed.
 func (r *run) warmReads(ctx context.Context, c *Cluster) error {
 	r.reportProgress("warm up", 0)
