@@ -197,7 +197,7 @@ func (c *benchRun) startProfiles(workloads []bench.Config, peers []*bench.Peer) 
 		return nil, command.Usagef("--profile works for one peer of this build; use --peers stela or --peers stela-tls")
 	}
 	for _, config := range workloads {
-		startsOnce := len(workloads) == 1 && config.Kind == bench.KindLargeStore
+		startsOnce := len(workloads) == 1 && (config.Kind == bench.KindLargeStore || config.Kind == bench.KindFleet)
 		if config.NeedsOwnCluster() && !startsOnce {
 			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.Name)
 		}
