@@ -17,6 +17,7 @@ import (
 
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 )
@@ -216,6 +217,7 @@ func (c *connection) startHandler(api *api, h header) error {
 	start := time.Now()
 	// Ends when the request is answered, or when the connection is closed.
 	c.workers.Go(func() {
+		stack.Grow()
 		err := c.decodeAndHandle(api, r)
 		r.release()
 		c.server.responseMemory.Release(r.responseMemory.reserved)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/web"
 )
@@ -134,7 +135,7 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 
 // call makes one call and frees its slot.
 func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) {
-	growStack(0)
+	stack.Grow()
 	ctx, cancel := context.WithTimeout(ctx, w.effect.Timeout)
 	outcome, err := w.attempt(ctx, &intent)
 	cancel()

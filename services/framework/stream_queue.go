@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -103,7 +104,7 @@ func (q *streamQueues) enqueue(stream string, t task) {
 // goroutine costs a fifth of a decision.
 func (q *streamQueues) runStreams(stream string) {
 	for more := true; more; <-q.idle {
-		growStack(0)
+		stack.Grow()
 		q.run(stream)
 		select {
 		case q.idle <- struct{}{}:

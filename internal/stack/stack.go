@@ -1,11 +1,13 @@
-package framework
+// Package stack makes short-lived goroutines with deep calls cheaper.
+package stack
 
-// growStack gives a goroutine the stack that a decision or a call needs. Growing takes time for each
+// Grow gives a goroutine the stack that a fetch, a decision or a call needs. Growing takes time for each
 // frame on the stack, so one early step is far cheaper than several deep ones. The collector shrinks the
 // stacks of idle goroutines again.
-//
+func Grow() { useFrame(0) }
+
 //go:noinline
-func growStack(index uint8) byte {
+func useFrame(index uint8) byte {
 	if index == 0 { // The frame only has to exist, and the compiler must not know that.
 		return 0
 	}
