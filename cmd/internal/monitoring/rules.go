@@ -133,6 +133,11 @@ func Alerts() []Alert {
 			"Retention has removed records that queue {{ $labels.queue }} had not settled.", "Add workers, or raise the retention of its topics.",
 		},
 		{
+			// This counts records rather than dead letters, because a queue without a dead-letter topic drops them.
+			"StelaQueueRecordsFailed", "increase(max by (job, queue) (stela_queue_failed_records_total)[1h:1m]) > 0", "0m", false,
+			"Queue {{ $labels.queue }} has given up records.", "'stela queue peek --dead' shows their errors, and 'stela queue redrive' delivers them again.",
+		},
+		{
 			// A record that waits for a retry or is in flight may be old although the workers keep up.
 			"StelaQueueBacklogOld", "max by (job, queue) (stela_queue_oldest_age_seconds > 3600 and stela_queue_backlog_records - stela_queue_in_flight_records > stela_queue_delayed_records)", "10m", false,
 			"The oldest record of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old.", "Check its workers, or adjust this threshold to the queue.",

@@ -45,6 +45,9 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaQueueRecordsExpired", series{ // The queue's move to another coordinator is no increase.
 			"stela_queue_expired_records_total" + queueOnA: "5x10 stale", "stela_queue_expired_records_total" + queueOnB: "_x11 5x10 9x10",
 		}, "20m", "25m"},
+		{"StelaQueueRecordsFailed", series{
+			"stela_queue_failed_records_total" + queueOnA: "5x10 stale", "stela_queue_failed_records_total" + queueOnB: "_x11 5x10 6x10",
+		}, "20m", "25m"},
 		{"StelaQueueBacklogOld", series{ // At first, all of the backlog is in flight or delayed.
 			"stela_queue_oldest_age_seconds" + queueOnA: "4000+60x40", "stela_queue_backlog_records" + queueOnA: "5x20 6x20",
 			"stela_queue_in_flight_records" + queueOnA: "2x40", "stela_queue_delayed_records" + queueOnA: "3x40",
