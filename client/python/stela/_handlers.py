@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import copy_context
+from multiprocessing.pool import AsyncResult
 from typing import Any
 
 from ._connections import running_loop
@@ -16,6 +17,7 @@ from ._jobs import Message, message
 from ._threads import Threads
 
 MAX_PAUSES = 400  # They add up to two seconds, so that a node that does not respond cannot stop the handlers.
+POLL = 0.02  # An AsyncResult takes no callback once it exists, and never gets ready if its process dies.
 
 
 class Cancellation(threading.Event):
@@ -46,7 +48,7 @@ Outcome = BaseException | None
 class Job:
     def __init__(self, topic: str, wire: dict[str, Any]) -> None:
         self.cancellation = Cancellation()
-        self.message = message(topic, wire, self.cancellation)
+        self.topic, self.message = topic, message(topic, wire, self.cancellation)
         self.receipt, self.alone, self.started = wire["receipt"], wire.get("alone"), time.monotonic()
         self.began = math.inf
         """When the handler was called, which may be long after the start if the event loop is blocked."""
@@ -56,7 +58,9 @@ class Job:
         """Its pool has broken while the job was in it."""
 
     def __str__(self) -> str:
-        return f"{self.message.partition}/{self.message.offset}"
+        """Begins with the position in the form that `stela queue` takes."""
+        position = f"{self.topic}/{self.message.partition}/{self.message.offset}"
+        return f"{position} (id {self.message.id!r}, attempt {self.message.deliveries})"
 
 
 class Handlers:
@@ -145,6 +149,12 @@ class InThreads(Handlers):
             if isinstance(result, Future):
                 job.future = result
                 result = result.result()
+            elif isinstance(result, AsyncResult):
+                while not result.ready():
+                    if job.cancellation.is_set():
+                        return Interrupted()
+                    result.wait(POLL)
+                result = result.get()
             return self._outcome(job, result)
         except BaseException as error:
             if isinstance(error, (SystemExit, KeyboardInterrupt)):
@@ -215,6 +225,10 @@ class InTasks(Handlers):
             if isinstance(result, (Future, asyncio.Future)):  # The job is still running in an executor or another task.
                 job.future = result if isinstance(result, Future) else None
                 result = await asyncio.wrap_future(result)
+            elif isinstance(result, AsyncResult):
+                while not result.ready():
+                    await asyncio.sleep(POLL)
+                result = result.get()
             failure = self._outcome(job, result)
         except (SystemExit, KeyboardInterrupt, GeneratorExit):
             raise

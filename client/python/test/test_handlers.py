@@ -9,6 +9,7 @@ from concurrent.futures import BrokenExecutor, Future, ProcessPoolExecutor, Thre
 from contextlib import suppress
 from contextvars import ContextVar
 from multiprocessing import get_context
+from multiprocessing.pool import ThreadPool
 from typing import Any, cast
 from unittest.mock import patch
 
@@ -105,6 +106,30 @@ class Handlers(Case):
             self.work(99, submit, concurrency=1)
         self.assert_queue(backlog=2)
 
+    @both
+    def test_worker_waits_for_a_call_in_a_pool_of_multiprocessing(self) -> None:
+        self.send(2)
+        with ThreadPool(1) as pool, self.assertLogs("stela"):
+            self.work(2, lambda message: pool.apply_async(divmod, (1, message.json())), configs=ONE_ATTEMPT)
+        self.assertIn("ZeroDivisionError", self.letters(1)[0])
+        self.assert_queue(accepted=1, failed=1)
+
+    @both
+    def test_unfinished_call_in_a_pool_of_multiprocessing_is_handed_back(self) -> None:
+        never = threading.Event()
+        self.addCleanup(never.set)
+        self.send(1)
+        with ThreadPool(1) as pool:
+            self.work(1, lambda _: pool.apply_async(never.wait), drain_timeout=0.2, configs=ONE_ATTEMPT)
+        self.assert_queue(accepted=0, backlog=1)
+
+    @both
+    def test_log_identifies_a_failed_job(self) -> None:
+        done(self.topic.send(1, id="welcome-ada"))
+        with self.assertLogs("stela") as logged:
+            self.work(1, lambda _: 1 / 0, configs=ONE_ATTEMPT)
+        self.assertIn(f"message {self.name}/0/0 (id 'welcome-ada', attempt 1) failed", logged.output[-1])
+
     def test_repeated_cancellation_lets_a_job_finish(self) -> None:
         async def work(is_anyio: bool) -> list[str]:
             async def handle(_: Message) -> None:
@@ -179,7 +204,7 @@ class Handlers(Case):
     def test_long_handler_is_logged(self) -> None:
         def handle(_: Message) -> None:
             clock.skips.append(LOCK)
-            eventually(lambda: any("0/0 is still running after" in line for line in logged.output))
+            eventually(lambda: any("attempt 1) is still running after" in line for line in logged.output))
 
         clock = Clock(self)
         self.send(1)
