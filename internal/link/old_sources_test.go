@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 func withoutIDs(topics ...string) edit {
@@ -154,5 +155,17 @@ func TestLateRecordsInRecreatedTopicWithoutID(t *testing.T) {
 		m.wantStatus("orders", Promoted, "")
 		m.from.write("orders", "de")
 		m.wantStatus("orders", Promoted, "(2 in all)")
+	})
+}
+
+// No permission makes a Kafka before 2.6 list its users or quotas.
+func TestPlanDoesNotBlameUserForOldSource(t *testing.T) {
+	testMove(t, func(m *move) {
+		m.config.Source = m.from.client(kgo.MaxVersions(kversion.V2_5_0()))
+		plan, err := New(m.config).Plan(m.Context())
+		check(m.T, err)
+		if notes := strings.Join(plan.LeftBehind, "\n"); strings.Contains(notes, "this user") || !strings.Contains(notes, "quotas, if the source has any") {
+			m.Errorf("the plan leaves behind:\n%s", notes)
+		}
 	})
 }

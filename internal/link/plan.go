@@ -155,9 +155,13 @@ func (l *Link) leftBehind(ctx context.Context, s *survey) []string {
 	defer cancel()
 	notes, admin := []string{}, l.source.admin
 	note := func(what string, count int, err error, advice string) {
-		if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+		switch {
+		case hasCode(err, kerr.ClusterAuthorizationFailed):
 			notes = append(notes, fmt.Sprintf("%s, which the source does not list for this user: %s", what, advice))
-		} else if count > 0 {
+		case err != nil && !errors.Is(err, kerr.SecurityDisabled):
+			// Kafka lists quotas only since 2.6, and users since 2.7.
+			notes = append(notes, fmt.Sprintf("%s, if the source has any: %s", what, advice))
+		case count > 0:
 			notes = append(notes, fmt.Sprintf("%s (%d): %s", what, count, advice))
 		}
 	}
