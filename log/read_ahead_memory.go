@@ -38,18 +38,14 @@ func (l *Log) CanReadWidely() bool {
 	return a.limit-a.extents.bytes >= 2*ReadAheadBytes || oldest != nil && 2*oldest.bytesServed >= oldest.batchBytes
 }
 
-// KeepForOthers exempts the extent at a position from its trial, because it was read widely. The first call
-// for an extent returns its size, and all others return 0.
-func (l *Log) KeepForOthers(pos record.Position) int {
+// KeepForOthers exempts the extent at a position from its trial, because it was read widely.
+func (l *Log) KeepForOthers(pos record.Position) {
 	a := l.readAhead
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	e := a.extents.find(pos)
-	if e == nil || !e.isOnTrial {
-		return 0
+	if e := a.extents.find(pos); e != nil {
+		e.isOnTrial = false
 	}
-	e.isOnTrial = false
-	return int(e.end - e.start)
 }
 
 // beginTrial adds a loaded extent to those on trial, and ends the oldest trials. The caller holds a.mu.

@@ -140,7 +140,7 @@ func (s *Server) observeLog() {
 		planned      = metrics.NewDesc(metrics.KindCounter, "stela_log_planned_reads_total", "Ranges loaded for readers of a small part of the log, also from the page cache.")
 		plannedBytes = metrics.NewDesc(metrics.KindCounter, "stela_log_planned_read_bytes_total", "Bytes loaded for readers of a small part of the log, also from the page cache.")
 
-		extents       = metrics.NewDesc(metrics.KindCounter, "stela_log_extents_loaded_total", "Reads of about 1 MiB for consumers that are behind.")
+		extents       = metrics.NewDesc(metrics.KindCounter, "stela_log_extents_loaded_total", "Reads into the read cache: about 1 MiB of the log, or one large entry.")
 		extentBytes   = metrics.NewDesc(metrics.KindCounter, "stela_log_extent_read_bytes_total", "Bytes read for consumers that are behind.")
 		extentHits    = metrics.NewDesc(metrics.KindCounter, "stela_log_extent_hits_total", "Entry reads served from the read cache.")
 		extentsMemory = metrics.NewDesc(metrics.KindGauge, "stela_log_extent_bytes", "Memory of the read cache for consumers that are behind.")

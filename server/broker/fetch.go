@@ -349,8 +349,8 @@ func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, h
 		held.Release()
 	} else {
 		f.result.frames = append(f.result.frames, held)
-		if f.planned.isWide { // The first reader is paced by what the disk has read for all of them.
-			f.result.diskBytes += f.broker.config.Log.KeepForOthers(run.Position)
+		if f.planned.isWide {
+			f.broker.config.Log.KeepForOthers(run.Position)
 		}
 	}
 	if got.Batches == nil {

@@ -52,6 +52,9 @@ func (b *Broker) isWorthReadingWidely(topic *meta.Topic, density float64, now ti
 	if density*float64(len(topic.Partitions)) < log.DenseShare {
 		return false
 	}
+	if b.catchUpRate() > 0 { // The limit would either miss the others' bytes, or make this reader wait for them.
+		return false
+	}
 	since := now.Add(-neighbourWindow).Unix()
 	served, read := 0, 0
 	for _, info := range topic.Partitions {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 )
@@ -35,5 +36,23 @@ func TestGroupReadsABusyTopicOnce(t *testing.T) {
 
 		h.readBytes = 4 << 20
 		h.wantCost("six members without memory for the topic", diskCost{topicBytes * 5 / 4, 6 * rounds}, readInGroup(2))
+	})
+}
+
+// The operator has asked to spare the disk, and a member would have to wait for the bytes of all others.
+func TestLimitedConsumersDoNotReadWidely(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		h := newMixedHistory(t, 0, 12)
+		h.write(300)
+		h.catchUp = "10000000"
+		h.restart()
+		h.produceSteadily(t, h.partition("es", 0), 2)
+		h.catchUpRate() // The measurement of the producers starts here.
+		time.Sleep(2 * time.Second)
+
+		wanted := len(h.fetchAll(h.partitionsOf("clicks")[:2]))
+		if loaded := h.log.Stats().Extents.Bytes; wanted == 0 || loaded > int64(wanted) {
+			t.Errorf("a consumer of %d bytes loaded %d", wanted, loaded)
+		}
 	})
 }

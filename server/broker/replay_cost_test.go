@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -98,6 +99,7 @@ type mixedHistory struct {
 	disk      *meteredDisk
 	level     uint32   // at which the node is held from its next start; 0 for the newest
 	readBytes int64    // of the log from its next start
+	catchUp   string   // the limit on consumers from its next start
 	keys      []string // one for each partition of "es"
 }
 
@@ -107,6 +109,9 @@ func newMixedHistory(t *testing.T, level uint32, clickPartitions int32, configs 
 	h := &mixedHistory{level: level, keys: make([]string, smallPartitions)}
 	c := newTestCluster(t, 1, func(c *testConfig) {
 		c.tail, c.settings.HeldLevel, c.readBytes = 4<<10, h.level, h.readBytes
+		if h.catchUp != "" {
+			c.settings.BrokerConfigs = map[string]string{meta.KeyFetchCatchUpRate: h.catchUp}
+		}
 		c.disk = func(fs vfs.FS) vfs.FS {
 			h.disk = &meteredDisk{FS: fs}
 			return h.disk

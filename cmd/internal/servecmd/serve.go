@@ -142,7 +142,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringArrayVarP(&c.settings, "broker-config", "c", nil, "a broker config `name=value`, such as num.partitions=6; may be repeated")
 	flags.Var(&c.segment, "segment-bytes", "size of a log segment file")
 	flags.Var(&c.tail, "tail-bytes", "memory for the newest part of the log, from which followers and consumers are served (default 32MiB, or an eighth of the memory limit if that is less)")
-	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, in addition to free memory; -1 disables the cache (default 128MiB, or an eighth of the memory limit if that is less)")
+	flags.Var(&c.readCache, "read-cache-bytes", "fixed memory for consumers that read older records; if you set it, free memory is used only with --recent-cache-bytes; -1 disables the cache (default 128MiB, or an eighth of the memory limit if that is less)")
 	flags.Var(&c.recentCache, "recent-cache-bytes", "the most free memory to use for records that were written or read in the last five minutes; -1 for none (default a third of the free memory, or none with --tail-bytes, --read-cache-bytes or --direct-io=false)")
 	flags.BoolVar(&c.directIO, "direct-io", true, "bypass the page cache for the log, if the file system supports it")
 	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache (default 128MiB, or 1/16 of a memory limit)")
