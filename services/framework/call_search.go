@@ -23,7 +23,7 @@ func (s wakeup) raise() {
 // findCalls brings the backlog up to date with the state.
 func (w *worker) findCalls() error {
 	touched, now := w.backlog.takeTouched(), w.now()
-	scan := w.rescan.Swap(false) || !time.Now().Before(w.nextScan) || w.unrecorded.isWaiting && !w.isContested()
+	scan := w.rescan.Swap(false) || !time.Now().Before(w.nextScan)
 	if len(touched) == 0 && !scan {
 		return nil
 	}
@@ -42,20 +42,20 @@ func (w *worker) findCalls() error {
 
 // isToCall reports whether this instance has to make a stream's call, and notes if another has.
 func (w *worker) isToCall(tx *state.Tx, stream string, pending bool) bool {
-	w.unrecorded.forget(stream)
+	delete(w.unversioned.streams, stream)
 	pending = pending && w.isWarm(stream) && w.core.mayCall(stream)
 	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
 		return false
 	}
 	delete(w.others, stream)
-	return pending && !w.mustWait(tx, stream)
+	return pending && !w.isUnversioned(tx, stream)
 }
 
 func (w *worker) scan(tx *state.Tx, now time.Time) {
 	started, found := time.Now(), map[string]bool{}
 	clear(w.others)
-	w.unrecorded.reset()
+	clear(w.unversioned.streams)
 	for after, more := "", true; more; {
 		page := w.effect.Pending(tx, after, effectPage)
 		for i := range page {

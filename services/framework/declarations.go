@@ -13,8 +13,11 @@ import (
 // declare records the release and its new reactions. It must run
 // before the instance is ready, and before it follows the checkpoints.
 func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
-	entries, d := l.firstAnnouncement(), l.definition
-	recorded := l.Reactions()
+	var entries []checkpoints.Entry
+	d, recorded := l.definition, l.Reactions()
+	if release := l.release.Release; len(release.Calls)+len(release.Timers) > 0 && !l.HasJournal(release.FoldID()) {
+		entries = append(entries, checkpoints.Entry{Journal: release.FoldID()})
+	}
 	if len(d.reactions()) > 0 {
 		entries = append(entries, beginRollout(l.Log, partitions, l.now())...)
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/spans"
-	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
@@ -27,9 +26,8 @@ type deployment struct {
 type admission struct {
 	deploy.Component
 	starts   map[reaction]time.Time // see storedStarts
-	fold     checkpoints.Fold
-	recorded chan struct{} // closed once the log has its declarations
-	siblings []*admission  // whose reactions may be new
+	recorded chan struct{}          // closed once the log has its declarations
+	siblings []*admission           // whose reactions may be new
 }
 
 func newDeployment(config Config, definitions []Definition, shared bool) *deployment {
@@ -86,7 +84,7 @@ func (d *deployment) check(ctx context.Context) error {
 	}
 	var changed []*admission
 	for i, c := range program.Components {
-		r, name := &admission{Component: c, starts: d.starts[i], fold: checkpoints.FoldOf(c.Release), recorded: make(chan struct{})}, d.definitions[i].Name
+		r, name := &admission{Component: c, starts: d.starts[i], recorded: make(chan struct{})}, d.definitions[i].Name
 		if d.releases[name] = r; !c.IsDeployed() && len(d.definitions[i].Inputs) > 0 {
 			changed = append(changed, r)
 		}

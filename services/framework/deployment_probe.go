@@ -158,7 +158,7 @@ func (e *eventProbes) visit(r *client.Record) {
 func (e *eventProbes) match(stored *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
 	r := *stored
 	decoded, err := e.reader.decode(&r)
-	if decoded.Foreign || isRemoval(&decoded) || e.shared.HasDrop(checkpoints.Drop{RecordPosition: positionOf(&r), TopicID: e.topicID}) {
+	if decoded.Foreign || isRemoval(&decoded) || isCallStart(&r) || e.shared.HasDrop(checkpoints.Drop{RecordPosition: positionOf(&r), TopicID: e.topicID}) {
 		return "\x00"
 	}
 	if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == e.definition.Topic { // OnForeign leaves the JSON to the fold.

@@ -82,7 +82,7 @@ func (d *depot) settle() {
 }
 
 // changeAtRandom deploys, tries and rolls back random releases while calls are in flight and both instances take commands.
-// Like an operator, it waits if the plan counts calls that no event records. It returns the effects that were repeated.
+// It never waits for a call, and returns the effects that were repeated.
 func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 	random := rand.New(rand.NewPCG(seed, 85))
 	next := func() tariff {
@@ -113,14 +113,9 @@ func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 	d.roll(d.release(current), false)
 	for range 4 {
 		d.losesResponses.Store(random.IntN(4) > 0)
+		open(fmt.Sprint(random.IntN(len(rounds) + 1)))
 		work()
 		candidate := []tariff{next(), next(), previous}[random.IntN(3)]
-		if strings.Contains(d.plan(d.release(candidate)), "pending calls have keys") {
-			d.settle()
-			open(fmt.Sprint(random.IntN(len(rounds))))
-			d.losesResponses.Store(true)
-			work()
-		}
 		if err := d.deploy(0, d.release(candidate), random.IntN(2) == 0); err != nil {
 			if !strings.Contains(err.Error(), "would be repeated") {
 				d.t.Fatal(err)
@@ -128,7 +123,23 @@ func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 			d.must(d.deploy(0, d.release(current), true))
 			continue
 		}
-		work()
+		if random.IntN(2) == 0 {
+			work()
+		} else {
+			// The release is rolled back with its calls for past events in flight, and the old fold then gets further events.
+			d.must(d.deploy(1, d.release(candidate), true))
+			time.Sleep(10 * time.Second)
+			if d.deploy(0, d.release(current), random.IntN(2) == 0) == nil {
+				d.must(d.deploy(1, d.release(current), true))
+				for stream := range len(rounds) {
+					d.command(random.IntN(2), fmt.Sprint(stream), "step", 1+random.IntN(3))
+				}
+				continue
+			}
+			d.must(d.deploy(0, d.release(candidate), true))
+			previous, current = current, candidate
+			continue
+		}
 		if random.IntN(3) > 0 || d.deploy(0, d.release(current), random.IntN(2) == 0) != nil {
 			d.must(d.deploy(0, d.release(candidate), true))
 			d.must(d.deploy(1, d.release(candidate), random.IntN(2) == 0))
@@ -183,32 +194,62 @@ func TestRandomReleasesFindAFoldThatIgnoresTheJournal(t *testing.T) {
 	})
 }
 
-// Neither release may send a call that only its own fold has derived from the other one's event.
-func TestUnrecordedCallsWaitForTheRollout(t *testing.T) {
+// expectOneCharge lets all calls finish, and checks that the first round of each stream has had exactly one key.
+func (d *depot) expectOneCharge(streams []string) {
+	d.t.Helper()
+	d.settle()
+	for _, stream := range streams {
+		if _, isSent := d.attempts.Load(parcelRound{stream, 1}); !isSent || d.repeated() != nil {
+			d.t.Fatalf("repeated are %v; the call of %s is sent: %t", d.repeated(), stream, isSent)
+		}
+	}
+}
+
+// The provider is down from before the fix until after its rollback, and the old fold asks for the calls at a later event.
+func TestRollbackKeepsTheKeysOfCallsForPastEvents(t *testing.T) {
+	for _, keepDisks := range []bool{true, false} {
+		withDepot(t, func(d *depot) {
+			buggy, fixed, streams := tariff{from: 1, isSilent: true}, tariff{isSilent: true}, strings.Split("abcd", "")
+			d.losesResponses.Store(true)
+			d.roll(d.release(buggy), false)
+			for _, stream := range streams {
+				d.command(1, stream, "open", nil)
+			}
+			d.roll(d.release(fixed), keepDisks)
+			time.Sleep(10 * time.Second)
+			plan := d.plan(d.release(buggy))
+			d.roll(d.release(buggy), keepDisks)
+			for _, stream := range streams {
+				d.command(1, stream, "step", nil)
+			}
+			time.Sleep(10 * time.Second)
+			d.roll(d.release(fixed), keepDisks)
+			d.expectOneCharge(streams)
+			d.verifyStates()
+			if !strings.Contains(plan, "so wait for it if its outcome matters (4, ") {
+				t.Errorf("the plan of the rollback is\n%s", plan)
+			}
+		})
+	}
+}
+
+// A canary makes its calls for past events while the old release appends to the same streams.
+func TestCallsForPastEventsStartDuringTheRollout(t *testing.T) {
 	withDepot(t, func(d *depot) {
+		streams := strings.Split("abcdefgh", "")
 		d.losesResponses.Store(true)
 		d.roll(d.release(tariff{from: 1, isSilent: true}), false)
 		d.must(d.deploy(0, d.release(tariff{isSilent: true}), true))
-		time.Sleep(3 * rivalTimeout)
-		for _, action := range []string{"open", "step"} {
-			for stream := range 8 {
-				d.command(1, fmt.Sprint(stream), action, nil)
-			}
-			time.Sleep(2 * time.Second)
+		time.Sleep(15 * time.Second)
+		for _, stream := range streams {
+			d.command(1, stream, "open", nil)
 		}
-		d.command(1, "late", "open", nil)
-		d.command(1, "later", "open", nil) // It is in the other partition.
-		d.expectStatus(0, "1 calls of charge for past events wait until the other release has stopped")
-		d.must(d.deploy(1, d.release(tariff{isSilent: true}), true))
-		time.Sleep(2 * rivalTimeout)
-		if _, isSent := d.attempts.Load(parcelRound{"late", 1}); !isSent || d.repeated() != nil {
-			d.t.Errorf("repeated are %v; the call that has waited is sent: %t", d.repeated(), isSent)
+		d.expectStatus(0, "calls of charge fail and are retried")
+		for _, stream := range streams {
+			d.command(1, stream, "step", nil)
 		}
-		// The older fold does not derive that call, so only the instances know of it.
-		d.expectPlan(tariff{from: 1}, "2 pending calls have keys that no event records, so wait")
-		if d.settle(); strings.Contains(d.plan(d.release(tariff{from: 1})), "wait") {
-			d.t.Error("the plan still advises waiting")
-		}
+		d.expectOneCharge(streams)
+		d.verifyStates()
 	})
 }
 
@@ -245,12 +286,7 @@ func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
 			d.t.Errorf("the plan with a new version is\n%s", plan)
 		}
 		d.roll(d.release(tariff{isSilent: true}), true)
-		d.settle()
-		for _, stream := range streams {
-			if _, isSent := d.attempts.Load(parcelRound{stream, 1}); !isSent || d.repeated() != nil {
-				d.t.Fatalf("repeated are %v; the call of %s is sent: %t", d.repeated(), stream, isSent)
-			}
-		}
+		d.expectOneCharge(streams)
 	})
 }
 
@@ -280,7 +316,7 @@ func TestCheckReplaysEventsWithoutAJournal(t *testing.T) {
 
 		d.expectPlan(tariff{from: 1}, "status 1", "call charge would be repeated for the past events of streams that have had it (2, as in stream", "timer remind would be repeated")
 		d.expectPlan(tariff{from: 1, guarded: true}, "status 0", "stored outcomes of call charge match none that the release would have started (3, as")
-		d.expectPlan(tariff{stride: 1}, "status 0", `call charge starts for past events (1, as in stream "d")`, "wait for them before you deploy", "rollback: limited")
+		d.expectPlan(tariff{stride: 1}, "status 0", `call charge starts for past events (1, as in stream "d")`, "wait for them before you deploy")
 		if err := d.deploy(0, d.release(tariff{from: 1}), true); err == nil || !strings.Contains(err.Error(), `c.AllowRepeat("charge")`) || d.repeated() != nil {
 			d.t.Fatalf("the release exits with %v, and has repeated %v", err, d.repeated())
 		}

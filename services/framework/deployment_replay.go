@@ -112,6 +112,9 @@ func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 	responding, _ := possibleCalls.Get(tx, e.Stream, e.Causation)
 	for _, effect := range h.effects {
 		ended, recorded := readJournal(e.Effects, effect)
+		if e.Type == callStartedType && !recorded.exists() {
+			continue
+		}
 		folded, outcome := h.folded[effect], occurrence{e.Causation, true}
 		before, _ := effectTraces.Get(tx, e.Stream, effect)
 		t := before
@@ -123,7 +126,7 @@ func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 		if t.IsOpen && folded.next.key == t.Outcome {
 			t.IsOpen, t.Unmatched = false, t.Unmatched-1
 		}
-		t.Withdrawn = recorded.exists() && !recorded.done && !folded.next.exists()
+		t.Withdrawn = recorded.exists() && !recorded.done && folded.next.key != recorded.key
 		t.Unclaimed = folded.unclaimed.Done && !folded.unclaimed.isSpent()
 		if t.Stored = t.Stored || t.Outcome != "" || ended.exists() || recorded.exists(); t != before {
 			effectTraces.Put(tx, t, e.Stream, effect)

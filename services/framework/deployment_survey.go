@@ -104,10 +104,7 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
 	}
-	for partition := range n.partitions {
-		c.Unrecorded += shared.UnrecordedIn(partition)
-	}
-	c.IgnoresRecords = len(c.Past) > 0 && !shared.HasAnnounced(c.Past[len(c.Past)-1].FoldID())
+	c.IgnoresRecords = len(c.Past) > 0 && !shared.HasJournal(c.Past[len(c.Past)-1].FoldID())
 	c.Records = s.countRecords(ctx, c.Release.Reads)
 	return c, nil
 }

@@ -23,7 +23,6 @@ const (
 // A worker makes the pending calls of one effect.
 type worker struct {
 	*env
-	shared *sharedLog
 	term   *atomic.Pointer[term]
 	queues *streamQueues
 
@@ -45,18 +44,17 @@ type worker struct {
 	others      map[string]bool // streams with a call of another instance; used by run's goroutine only
 	othersCalls atomic.Bool     // others is not empty
 
-	unrecorded unrecordedCalls
+	unversioned unversionedCalls
 }
 
-func newWorker(e *env, shared *sharedLog, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
+func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
 	effect = effect.withDefaults()
-	w := &worker{
-		env: e, shared: shared, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
+	return &worker{
+		env: e, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
 		limiter: newRateLimiter(effect.Rate, effect.Concurrency, e.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
+		unversioned: unversionedCalls{streams: map[string]bool{}},
 	}
-	w.unrecorded.reset()
-	return w
 }
 
 // ErrUndecided is wrapped by the error of a Call that got a response without an outcome. The call is made again later.
@@ -75,7 +73,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.startCalls(ctx)
 		w.othersCalls.Store(len(w.others) > 0)
-		w.unrecorded.count()
+		w.unversioned.count.Store(int64(len(w.unversioned.streams)))
 		select {
 		case <-ctx.Done():
 			return
@@ -115,6 +113,7 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 	tx := w.core.Database().Begin()
 	defer tx.Discard()
 	intent, pending := w.effect.intentOf(tx, stream)
+	start := w.startOf(tx, &intent)
 	if err := tx.Err(); err != nil {
 		w.fail(err)
 		return false
@@ -129,16 +128,20 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 	}
 	w.slots <- struct{}{}
 	isRetry := w.backlog.begin(stream)
-	w.wait.Go(func() { w.call(ctx, intent, isRetry, failed) })
+	w.wait.Go(func() { w.call(ctx, intent, start, isRetry, failed) })
 	return true
 }
 
-// call makes one call and frees its slot.
-func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) {
+// call makes one call and frees its slot. start may be nil.
+func (w *worker) call(ctx context.Context, intent Intent, start *callStart, isRetry, failed bool) {
 	stack.Grow()
-	ctx, cancel := context.WithTimeout(ctx, w.effect.Timeout)
-	outcome, err := w.attempt(ctx, &intent)
-	cancel()
+	var outcome event.Event
+	err := w.recordStart(ctx, start)
+	if err == nil {
+		limited, cancel := context.WithTimeout(ctx, w.effect.Timeout)
+		outcome, err = w.attempt(limited, &intent)
+		cancel()
+	}
 	if failed {
 		w.failing.Add(-1)
 	}

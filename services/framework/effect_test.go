@@ -53,7 +53,7 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 				task.callback(Result{Wrote: true}, nil)
 			}
 		})
-		w := newWorker(e, nil, &current, queues, Effect{
+		w := newWorker(e, &current, queues, Effect{
 			Name: "toy",
 			Pending: func(_ *state.Tx, after string, limit int) (list []Intent) {
 				mu.Lock()

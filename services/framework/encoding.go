@@ -26,6 +26,10 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		e.Type, e.Data = removed.EventType(), removed
 		return e, nil
 	}
+	if isCallStart(r) {
+		c.decodeCallStart(&e, r)
+		return e, nil
+	}
 	var err error
 	if c.definition.sources[r.Topic] != nil {
 		err = c.definition.sources.decode(&e, r)

@@ -125,7 +125,7 @@ func EventWithRows[S, E any](c *Entity[S], name string, fold func(f Folder, s *S
 }
 
 func (c *Entity[S]) addEvent(name string, described deploy.Event, fold func(Folder, *S, any), decode func([]byte) (event.Event, error)) {
-	if name == "" || c.folds[name] != nil {
+	if name == "" || name == callStartedType || c.folds[name] != nil {
 		mistake("event %q of %s needs a name of its own", name, c.name)
 	}
 	c.events[name], c.folds[name], c.decoders[name] = described, fold, decode
@@ -238,6 +238,9 @@ func (c *Entity[S]) fold(j *journal, e *event.StoredEvent) (err error) {
 			d.journal = []byte{} // That no call is wanted is worth recording too.
 		}
 	case unread:
+		if d == callStartedType {
+			return c.foldCallStart(j, e)
+		}
 		if data, err = c.decoders[e.Type](e.Value); err != nil {
 			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)
 		}

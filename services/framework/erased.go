@@ -13,8 +13,8 @@ const RefusalErased = "stream-erased"
 // erasedStreams has a row for each stream that is no longer folded, by topic and key.
 var erasedStreams = state.NewTable[struct{}]("stela.erased")
 
-// A removal is the Data of a truncation marker or of an erased event. The functions of a
-// Definition never get one.
+// A removal is the Data of a truncation marker, of an erased event, or of the start record of another
+// entity's call. The functions of a Definition never get one.
 type removal struct {
 	// erased says that events of the stream were erased. A running instance learns that from the
 	// marker and a rebuild from the first erased event, and both must end with the same rows.

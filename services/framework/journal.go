@@ -155,8 +155,6 @@ type effectStep struct {
 	*journal
 	effect          string
 	ended, recorded occurrence
-	// staysDone says that a pending occurrence in the log does not replace a finished one. A timer would fire at once.
-	staysDone bool
 }
 
 func (j *journal) step(effect string) effectStep {
@@ -205,26 +203,29 @@ func (s effectStep) resume(own occurrence) occurrence {
 // settle returns the occurrence that counts after the event. own is the result of resume, and next is what the fold
 // alone has derived from it. isOutcome reports whether the event is the outcome of a key.
 func (s effectStep) settle(own, next occurrence, isOutcome func(key string) bool, request func() string) occurrence {
+	// A pending occurrence in the log does not replace a finished one. The state would send its old request under
+	// the new key, and a timer would fire at once.
+	staysDone := next.done && next != skipped && !s.recorded.done
+	isIdle := !next.exists() || staysDone
 	u, isKept := s.unclaimed[s.effect]
-	if !next.exists() && s.recorded.exists() {
+	if isIdle && s.recorded.exists() {
 		if isKept = true; u.Key != s.recorded.key {
 			u = unclaimed{Key: s.recorded.key, Request: request()}
 		}
 		u.Done, u.Superseded = s.recorded.done, u.Superseded || own.key == u.Key
 	}
 	if isKept {
+		u.Ended = u.Ended || u.Key == s.ended.key
 		u.follow(isOutcome(u.Key), request())
-		if s.unclaimed = deleteKey(s.unclaimed, s.effect); !next.exists() && (!u.Superseded || !u.Ended) {
+		if s.unclaimed = deleteKey(s.unclaimed, s.effect); isIdle && u.Key != next.key && (!u.Superseded || !u.Ended) {
 			s.put(s.effect, u)
 		}
 	}
 	isUnknown := false
 	switch {
-	case !next.exists():
+	case isIdle:
 	case s.recorded.exists():
-		if hasHappened := next.done && next != skipped; s.recorded.done || !hasHappened || next.key != s.recorded.key && !s.staysDone {
-			next = s.recorded
-		}
+		next = s.recorded
 	case next.key == own.key:
 	case isKept && !u.isSpent():
 		next = occurrence{u.Key, u.Done}

@@ -222,6 +222,21 @@ func TestRollbackKeepsTheOutcomeOfAnUnrecordedCall(t *testing.T) {
 	}
 }
 
+// The second release asks for a further call. The first one must not send its finished request again with that key.
+func TestFinishedCallDoesNotTakeAPendingKey(t *testing.T) {
+	l := parcelLog{t: t}
+	l.run(tariff{}, "open respond fire")
+	l.appendCopy("further", `{"ID":"p","Round":1,"At":"1970-01-01T00:16:40Z"}`)
+	headers := l.records[len(l.records)-1].Headers
+	headers[slices.IndexFunc(headers, func(h client.Header) bool { return h.Name == "ce_effects" })].Value = []byte(journalChecksum("further") + " other call:charge=sent")
+	if got := l.run(tariff{}, ""); got != "nothing" {
+		t.Errorf("pending are %s", got)
+	}
+	if got := l.run(tariff{}, "open"); got != "call 2, timer" || l.keys[1] != "sent" {
+		t.Errorf("after another request, pending are %s, of the keys %v", got, l.keys)
+	}
+}
+
 // appendCopy appends an event as an operator might, with the headers of the first one and another id.
 func (l *parcelLog) appendCopy(id, data string) {
 	record := l.records[0]

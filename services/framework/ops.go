@@ -126,7 +126,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		}
 	}
 	for _, w := range current.member.workers {
-		w.unrecorded.addTo(&status, w.effect.Name)
+		w.unversioned.addTo(&status, w.effect.Name)
 	}
 	if failing := current.member.timers.failing.Load(); failing != nil {
 		status.FailingTimers = failing.count

@@ -71,7 +71,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	timers := &timerLoop{env: e, owner: owner, inputs: inputs, queues: writer.queues, alarm: alarm{wake: make(wakeup, 1)}}
 	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: timers}
 	for _, effect := range s.definition.Effects {
-		member.workers = append(member.workers, newWorker(e, shared, &owner.term, writer.queues, effect))
+		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
 	folder.touch = member.touch
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
@@ -166,9 +166,6 @@ func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
 	if s.shared.producer != nil {
 		s.spawn(s.shared.follow)
 	}
-	if len(s.release.Release.Calls) > 0 {
-		s.spawn(s.shared.announceFold)
-	}
 	return await(ctx, end)
 }
 
@@ -178,7 +175,6 @@ func (s *session) maintain(ctx context.Context) error {
 		if err := s.store.tend(ctx); err != nil {
 			return err
 		}
-		s.member.publishUnrecorded(ctx)
 		return s.owner.saveProgress(ctx)
 	})
 }

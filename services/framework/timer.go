@@ -95,7 +95,6 @@ func (c *Entity[S]) keepEndedTimers(j *journal, row *entityRow[S]) {
 // foldTimer updates a timer of a stream whose state e has just changed.
 func (c *Entity[S]) foldTimer(j *journal, row *entityRow[S], e *event.StoredEvent, t *timer[S]) {
 	step := j.step(c.firstNames.effect(deploy.Timer, t.name))
-	step.staysDone = true
 	isFiring := func(setBy string) (found bool) {
 		if e.Causation == setBy {
 			_, found = j.tx.Cause(timerCause(e.Stream, c.firstNames.of(deploy.Timer, t.name), setBy))

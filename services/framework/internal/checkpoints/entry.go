@@ -3,8 +3,6 @@ package checkpoints
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -24,9 +22,9 @@ type Entry struct {
 	Routes     *Routes             `json:"routes,omitempty"`
 	Rollout    *Rollout            `json:"rollout,omitempty"`
 	Length     *TopicLength        `json:"length,omitempty"`
-	Running    *Fold               `json:"running,omitempty"`
-	// Unrecorded counts the pending calls that no event records. Only the sum over all partitions has a meaning.
-	Unrecorded *int64 `json:"unrecorded,omitempty"`
+	// Journal is the id of a fold that has run with a framework which records calls and timers. The release's
+	// description cannot say so, because an unchanged program must keep that of version 0.5.
+	Journal string `json:"journal,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
 }
@@ -55,17 +53,6 @@ type DeclaredReaction struct {
 	Start *time.Time `json:"start,omitempty"` // from StartAt
 	// Time is that of the record.
 	Time time.Time `json:"-"`
-}
-
-// A Fold stands for the releases that derive the same calls from the same events.
-type Fold struct {
-	ID    string   `json:"id"`
-	Calls []string `json:"calls"`
-}
-
-// FoldOf returns the fold of a release.
-func FoldOf(release deploy.Description) Fold {
-	return Fold{release.FoldID(), slices.Sorted(maps.Keys(release.Calls))}
 }
 
 // A DeclaredEvent has the members of an event type. Only version 0.4 writes it, in place of a release.
@@ -119,10 +106,8 @@ func (e Entry) key() []byte {
 		return []byte("length")
 	case e.Rollout != nil:
 		return []byte("rollout")
-	case e.Running != nil:
-		return []byte("running/" + e.Running.ID)
-	case e.Unrecorded != nil:
-		return fmt.Appendf(nil, "unrecorded/%d", e.Partition)
+	case e.Journal != "":
+		return []byte("journal/" + e.Journal)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }

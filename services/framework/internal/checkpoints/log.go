@@ -29,16 +29,9 @@ type Log struct {
 	reactions   map[Reaction]DeclaredReaction
 	events      map[string]deploy.Members
 	releases    []deploy.Description
-	lengths     map[string]int64       // the highest Events, by the id of each topic that a checkpoint names
-	length      TopicLength            // the newest one
-	running     map[string]runningFold // by id
-	announced   map[string]bool        // the ids of the folds that have an entry Running
-	unrecorded  map[int32]int64
-}
-
-type runningFold struct {
-	calls []string
-	seen  time.Time // when its last release or announcement was read
+	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
+	length      TopicLength      // the newest one
+	journals    map[string]bool  // see Entry.Journal
 }
 
 // NewLog returns an empty log.
@@ -46,7 +39,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		running: map[string]runningFold{}, announced: map[string]bool{}, unrecorded: map[int32]int64{},
+		journals: map[string]bool{},
 	}
 }
 
@@ -77,19 +70,12 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = entry.Event.Fields
 	}
-	if entry.Running != nil {
-		l.announced[entry.Running.ID] = true
+	if entry.Journal != "" {
+		l.journals[entry.Journal] = true
 	}
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
-		entry.Running = new(FoldOf(*entry.Release))
-	}
-	if entry.Running != nil {
-		l.running[entry.Running.ID] = runningFold{entry.Running.Calls, time.Now()}
-	}
-	if entry.Unrecorded != nil {
-		l.unrecorded[entry.Partition] = *entry.Unrecorded
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
@@ -124,31 +110,11 @@ func (l *Log) Releases() []deploy.Description {
 	return slices.Clone(l.releases)
 }
 
-// HasRival reports whether a record of another fold with a call was read within a time. That is so for all
-// past releases once the topic has been loaded, which gives those that still run the time to respond.
-func (l *Log) HasRival(fold, call string, within time.Duration) bool {
+// HasJournal reports whether a fold has ever run with a framework that records calls and timers.
+func (l *Log) HasJournal(fold string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for id, other := range l.running {
-		if id != fold && time.Since(other.seen) < within && slices.Contains(other.calls, call) {
-			return true
-		}
-	}
-	return false
-}
-
-// HasAnnounced reports whether an instance has ever announced a fold. Those of version 0.5 do not.
-func (l *Log) HasAnnounced(fold string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.announced[fold]
-}
-
-// UnrecordedIn returns the number of unrecorded calls that is stored under a partition.
-func (l *Log) UnrecordedIn(partition int32) int64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.unrecorded[partition]
+	return l.journals[fold]
 }
 
 // EarlierEvents returns the members of each event type that version 0.4 has recorded.

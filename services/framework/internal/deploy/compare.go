@@ -27,8 +27,6 @@ type Component struct {
 	IsEmpty bool
 	// Records has the number of retained records in each topic that the release reads.
 	Records map[string]int64
-	// Unrecorded counts the pending calls whose keys no event records, as the running instances have published it.
-	Unrecorded int64
 	// IgnoresRecords says that the previous release has only run with a framework that derives all keys by folding.
 	IgnoresRecords bool
 	// KeptStarts are the reactions that have begun before their StartAt.
@@ -40,6 +38,9 @@ type Component struct {
 func (c Component) IsDeployed() bool {
 	return len(c.Past) > 0 && !c.latest().partial && c.latest().ID() == c.Release.ID()
 }
+
+// HasOneFold reports whether it is certain that all releases of the component have had the same fold.
+func (c Component) HasOneFold() bool { return c.isNew() || c.FoldsAsEver() }
 
 func (c Component) latest() Description { return c.Past[len(c.Past)-1] }
 

@@ -76,12 +76,8 @@ func (c *comparison) replayEffects(kind Kind) {
 		if !slices.Contains(c.Release.Repeats, effect) {
 			c.rejectRepeats(kind, name)
 		}
-		starts := Finding{Text: subject + " starts for past events", If: &Probe{Effect: effect, Fact: Starts}}
-		isShared := kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name]
-		if isShared {
-			starts.RollbackLimit = "first wait for the calls that start for past events, because no event records their keys"
-		}
-		if c.add(starts); isShared {
+		c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s starts for past events", subject)
+		if kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name] {
 			c.noteIf(&Probe{Effect: effect, Fact: StartsUnknown}, "the running release may be making those calls under other keys, so wait for them before you deploy")
 		}
 		if kind == Call {
@@ -96,9 +92,6 @@ func (c *comparison) replayEffects(kind Kind) {
 				RollbackLimit: "with its older framework, the previous release may repeat calls and timers if a fold or a condition has changed",
 			})
 		}
-	}
-	if kind == Call && c.Unrecorded > 0 {
-		c.note("%d pending calls have keys that no event records, so wait for them before you deploy, or they may be made twice", c.Unrecorded)
 	}
 }
 
