@@ -148,10 +148,11 @@ func changedReads() []change {
 
 func changedEffects() []change {
 	ignore := func(*Decider, invoice) error { return nil }
-	thank := func(c *Entity[invoice]) {
-		Call(c, "thank", func(s invoice) (int, bool) { return 0, s.Paid == 0 },
+	thankWhile := func(c *Entity[invoice], paidBelow int) {
+		Call(c, "thank", func(s invoice) (int, bool) { return 0, s.Paid < paidBelow },
 			func(ctx context.Context, _ string, _ int) (int, error) { return 0, sleep(ctx, time.Second) }, func(*Decider, invoice, int) error { return nil })
 	}
+	thank := func(c *Entity[invoice]) { thankWhile(c, 1) }
 	charging := func(name string) func(*Entity[soldLot]) {
 		return func(c *Entity[soldLot]) {
 			Call(c, name, func(s soldLot) (int, bool) { return s.Price, true },
@@ -159,7 +160,7 @@ func changedEffects() []change {
 		}
 	}
 	return []change{
-		{"add a call", auction{after: thank}, "the new call thank also applies to existing streams", ""},
+		{"add a call", auction{after: func(c *Entity[invoice]) { thankWhile(c, 2) }}, `call thank starts for past events, unless you add c.FromNowOn("thank")`, ""},
 		{"add a call from now on", auction{after: func(c *Entity[invoice]) { thank(c); c.FromNowOn("thank") }}, "the calls or timers have changed\ntotals", ""},
 		{"move a call", auction{call: "-", sells: sellingAs("sold", charging("charge"))}, `!c.FromNowOn("charge")`, ""},
 		{"move and rename a call", auction{call: "-", sells: sellingAs("sold", charging("debit"))}, `!entity invoices has lost call charge`, ""},

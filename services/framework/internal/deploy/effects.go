@@ -41,16 +41,9 @@ func (c *comparison) compareEffects(kind Kind, harm string) {
 			}
 		}
 	}
-	for _, name := range added {
-		if !slices.Contains(c.Release.FromNow, kind.Effect(name)) {
-			c.note("the new %s %s also applies to existing streams, unless you add c.FromNowOn(%[2]q)", word, name)
-		}
-	}
 	for _, name := range names(c.latest().effects(kind)) {
-		if effect := kind.Effect(name); !has(now, name) {
+		if !has(now, name) {
 			c.note("%s %s is gone, and pending ones are given up", word, name)
-		} else if slices.Contains(c.Release.FromNow, effect) && !slices.Contains(c.latest().FromNow, effect) {
-			c.note("%s %s gets FromNowOn, so the pending ones that no event records are given up", word, name)
 		}
 	}
 }
@@ -76,8 +69,11 @@ func (c *comparison) replayEffects(kind Kind) {
 		if !slices.Contains(c.Release.Repeats, effect) {
 			c.rejectRepeats(kind, name)
 		}
-		c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s starts for past events", subject)
-		if kind == Call && has(c.latest().Calls, name) && !c.Release.Calls[name] {
+		starts, isKept := subject+" starts for past events", has(c.latest().effects(kind), name)
+		if !isKept {
+			starts += fmt.Sprintf(", unless you add c.FromNowOn(%q)", name)
+		}
+		if c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s", starts); kind == Call && isKept && !c.Release.Calls[name] {
 			c.noteIf(&Probe{Effect: effect, Fact: StartsUnknown}, "the running release may be making those calls under other keys, so wait for them before you deploy")
 		}
 		if kind == Call {
@@ -85,7 +81,7 @@ func (c *comparison) replayEffects(kind Kind) {
 		}
 		c.noteIf(&Probe{Effect: effect, Fact: Unmatched}, "as is usual once a fold or a condition has changed, stored outcomes of %s match none that the release would have started", subject)
 		c.noteIf(&Probe{Effect: effect, Fact: Unclaimed}, "a finished %s that the release has not asked for may count for the stream's next one, which then does not run", subject)
-		if c.IgnoresRecords && has(c.latest().effects(kind), name) {
+		if c.IgnoresRecords && isKept {
 			c.add(Finding{
 				Text: "the previous release has only run with a framework that does not record calls and timers, " +
 					"so upgrade the framework alone first if a fold or a condition has changed",

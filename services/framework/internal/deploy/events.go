@@ -33,11 +33,6 @@ func (c *comparison) compareEvents() {
 	for _, name := range added {
 		c.note("event %s is new, so instances of the previous release park a stream that gets one", name)
 	}
-	for _, name := range names(now.Events) {
-		if next := now.Events[name].Becomes; next != "" && next != latest.Events[name].Becomes {
-			c.note("other programs that read event %s must also read %s before this release appends it", name, next)
-		}
-	}
 }
 
 // isChecked reports whether the previous release has passed the check with the same declaration of an
@@ -102,9 +97,6 @@ func (c *comparison) compareOutsideReaders(p Program) {
 		in, lost := Input{c.Release.Topic, name}, c.latest().Events[name].Members.without(c.Release.Events[name].Members)
 		if len(lost) == 0 || c.Release.Events[name].Custom {
 			continue
-		}
-		for _, member := range lost {
-			c.note("new events of type %s lack %s, so readers in other programs must do without it", name, nameOf(member))
 		}
 		for _, reader := range p.Outsiders() {
 			r, _ := reader.Release.read(in)
