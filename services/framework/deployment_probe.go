@@ -31,7 +31,8 @@ type inspection struct {
 	*survey
 	definition Definition // with its stored starts
 	shared     *checkpoints.Log
-	partitions int32 // of its own topic
+	partitions int32  // of its own topic
+	keptFold   string // stands for the previous release in the journal, if the new one keeps its state
 }
 
 // confirm returns the findings that the stored events do not refute, with their evidence. It reads each topic once.

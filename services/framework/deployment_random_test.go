@@ -167,6 +167,9 @@ func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 		})
 	}
 	d.verifyStates()
+	if plan := d.plan(d.release(current)); strings.Contains(plan, "at other events") {
+		d.t.Errorf("the plan of unchanged code is\n%s", plan)
+	}
 	return d.repeated()
 }
 
@@ -226,7 +229,7 @@ func TestRollbackKeepsTheKeysOfCallsForPastEvents(t *testing.T) {
 			d.roll(d.release(fixed), keepDisks)
 			d.expectOneCharge(streams)
 			d.verifyStates()
-			if !strings.Contains(plan, "so wait for it if its outcome matters (4, ") {
+			if !strings.Contains(plan, "so wait for it if its outcome matters (4, ") || !strings.Contains(plan, "return to the release that runs now: ") {
 				t.Errorf("the plan of the rollback is\n%s", plan)
 			}
 		})
@@ -276,6 +279,8 @@ func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
 		for _, stream := range streams {
 			d.command(1, stream, "open", nil)
 		}
+		d.expectPlan(old, "status 0", "parcels: safe\nsafe does not cover changes to code")
+		d.expectPlan(forgotten, "status 1", "asks for call charge at other events than the log records, so a fold or a condition has changed (8, ", "timer remind", "raise SetStateVersion")
 		d.must(d.deploy(0, d.release(forgotten), false))
 		d.expectStatus(0, "raise SetStateVersion")
 		for _, stream := range streams[:4] {

@@ -32,6 +32,7 @@ type effectTrace struct {
 	Outcome   string // the key of the last outcome
 	IsOpen    bool   // the fold has not asked for that key so far
 	Unmatched int64  // outcomes for which it has not
+	Differs   bool   // see the fact of that name
 	// These two describe the stream's last event. See the facts of the same names.
 	Withdrawn, Unclaimed bool
 }
@@ -66,7 +67,7 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 		h.trace(tx, &e)
 		return err
 	}
-	h.core = &Core{definition: d, database: database, decoders: map[string]event.Decoder{d.Topic: decoder}}
+	h.core = &Core{definition: d, database: database, foldID: n.keptFold, decoders: map[string]event.Decoder{d.Topic: decoder}}
 	if _, err := h.core.dropUnread(n.shared.DroppedEvents(func(string) string { return partition.id })); err != nil {
 		return err
 	}
@@ -126,6 +127,10 @@ func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 		if t.IsOpen && folded.next.key == t.Outcome {
 			t.IsOpen, t.Unmatched = false, t.Unmatched-1
 		}
+		// A long attribute may have had no room for the effect.
+		if strings.HasPrefix(e.Effects, ownFold+" ") && len(e.Effects) < maxJournalBytes/2 {
+			t.Differs = t.Differs || recorded.exists() != folded.next.isRecordable()
+		}
 		t.Withdrawn = recorded.exists() && !recorded.done && folded.next.key != recorded.key
 		t.Unclaimed = folded.unclaimed.Done && !folded.unclaimed.isSpent()
 		if t.Stored = t.Stored || t.Outcome != "" || ended.exists() || recorded.exists(); t != before {
@@ -153,6 +158,9 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 	for key, t := range effectTraces.Scan(tx) {
 		add(deploy.Stored, key[1], key[0], 1)
 		add(deploy.Unmatched, key[1], key[0], t.Unmatched)
+		if t.Differs {
+			add(deploy.Differs, key[1], key[0], 1)
+		}
 		if t.Withdrawn {
 			add(deploy.Withdrawn, key[1], key[0], 1)
 		}

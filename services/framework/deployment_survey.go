@@ -39,6 +39,7 @@ func definitionsOf(components []Component) (definitions []Definition) {
 
 // compare returns the findings of each component, without those that the stored events refute.
 func (s *survey) compare(ctx context.Context) (program deploy.Program, results []deploy.Findings, err error) {
+	program.IsPlan = s.strict
 	program.Components = make([]deploy.Component, len(s.definitions))
 	inspections := make([]inspection, len(s.definitions))
 	s.starts = nil
@@ -92,8 +93,11 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	} else if events := shared.EarlierEvents(); len(events) > 0 {
 		c.Past = slices.Insert(c.Past, 0, deploy.Earlier(c.Release, topic, events, ""))
 	}
-	if c.IsDeployed() {
+	if c.IsDeployed() && !s.strict {
 		return c, nil
+	}
+	if c.KeepsState() {
+		n.keptFold = foldIDOf(c.Past[len(c.Past)-1])
 	}
 	for _, topic := range d.foldedTopics() {
 		retained, err := s.retained(ctx, topic)

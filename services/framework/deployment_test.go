@@ -55,11 +55,11 @@ func changedComponents() []change {
 	inTopic := func(topic string) func(*Entity[invoice]) { return func(c *Entity[invoice]) { c.SetTopic(topic, 6) } }
 	return []change{
 		{"nothing", auction{}, "lots: safe\ninvoices: safe\ntotals: safe\n", ""},
-		{"add an entity", auction{arrange: func(all []Component) []Component { return append(all, bids(nil)) }}, "bids: safe\n  the component is new", ""},
+		{"add an entity", auction{arrange: func(all []Component) []Component { return append(all, bids(nil)) }}, "bids: new\n", ""},
 		{"remove an entity", auction{arrange: func(all []Component) []Component { return []Component{all[0], all[2]} }}, "lots: safe\ntotals: safe", ""},
 		{"replace an entity, declared", auction{arrange: func(all []Component) []Component {
 			return []Component{all[0], all[2], bids(func(c *Entity[int]) { c.UnrelatedTo("invoices") })}
-		}}, "bids: safe", ""},
+		}}, "bids: new", ""},
 		{"rename an entity", auction{invoices: "billing"}, `!c.RenamedFrom("invoices")`, ""},
 		{"rename an entity but not its topic", auction{invoices: "billing", before: inTopic("invoices")}, `!c.RenamedFrom("invoices")`, ""},
 		{"rename both entities", auction{lots: "items", invoices: "billing"}, `!c.RenamedFrom("lots")`, ""},
@@ -67,8 +67,8 @@ func changedComponents() []change {
 		{"rename an entity with readers, declared", auction{lots: "items", sells: renamedLots}, "items: safe", ""},
 		{"read a renamed entity by its new name", auction{lots: "items", sells: renamedLots, bills: billing("items", "sold")}, `!read topic "lots"`, ""},
 		{"rename a topic", auction{before: inTopic("bills")}, `!c.SetTopic("invoices"`, ""},
-		{"rename a read model", auction{totals: "sums"}, "sums: safe\n  the component is new", ""},
-		{"rename a read model, declared", auction{totals: "sums", projects: func(m *ReadModel[int]) { m.RenamedFrom("totals"); projecting("sold")(m) }}, "sums: safe\nrollback", ""},
+		{"rename a read model", auction{totals: "sums"}, "sums: new\n", ""},
+		{"rename a read model, declared", auction{totals: "sums", projects: func(m *ReadModel[int]) { m.RenamedFrom("totals"); projecting("sold")(m) }}, "sums: safe\nsafe does not cover changes to code", ""},
 		{"retype a state", auction{arrange: func(all []Component) []Component {
 			m := NewReadModel[soldLot]("totals")
 			Project(m, "lots", "sold", nil, func(s *soldLot, e soldLot) { *s = e })
@@ -268,6 +268,7 @@ func TestPlan(t *testing.T) {
 			{name: "renamed", want: `c.RenamedFrom("invoices")`},
 			{name: "unrelated", release: auction{after: func(c *Entity[invoice]) { c.UnrelatedTo("invoices") }}, want: asNew},
 			{name: "another call", release: auction{call: "mail"}, want: asNew},
+			{name: "no reaction", release: auction{bills: billing("lots")}, want: "billing: new\n  no earlier release has had this name\n  it has all event types of entity invoices"},
 			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: asNew},
 		} {
 			c.release.invoices, c.release.arrange = "billing", func(all []Component) []Component { return all[1:2] }

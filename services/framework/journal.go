@@ -32,7 +32,9 @@ func journalChecksum(id string) string {
 	return strconv.FormatUint(uint64(crc32.ChecksumIEEE([]byte(id))), 16)
 }
 
-func (d *Definition) foldID() string { return d.describe().FoldID()[:8] }
+func (d *Definition) foldID() string { return foldIDOf(d.describe()) }
+
+func foldIDOf(release deploy.Description) string { return release.FoldID()[:8] }
 
 // encodeJournal returns the attribute of an event with these entries.
 func (c *Core) encodeJournal(id string, entries []byte) string {
@@ -256,9 +258,13 @@ func (s effectStep) record(own, next occurrence, isUnknown bool) {
 	}
 }
 
+// isRecordable reports whether the attribute can hold the key. It may be the id of an imported event, which can have any characters.
+func (o occurrence) isRecordable() bool {
+	return o.key != "" && !strings.ContainsFunc(o.key, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+}
+
 func (s effectStep) write(o occurrence, flags string) {
-	// A key may be the id of an imported event, which can have any characters.
-	if o.key == "" || strings.ContainsFunc(o.key, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) {
+	if !o.isRecordable() {
 		return
 	}
 	if o.done {

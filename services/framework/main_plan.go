@@ -40,9 +40,9 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 	} else if err != nil {
 		return err
 	}
-	worst := deploy.Safe
+	worst, isCodeUnseen := deploy.Safe, false
 	for i, findings := range results {
-		worst = max(worst, findings.Verdict())
+		worst, isCodeUnseen = max(worst, findings.Verdict()), isCodeUnseen || findings.Verdict() == deploy.Safe
 		fmt.Fprintf(c.Out, "%s: %s\n", program.Components[i].Release.Label(), findings.Verdict())
 		if s.definitions[i].external != nil {
 			fmt.Fprintln(c.Out, "  its tables in PostgreSQL are compared only at the start")
@@ -59,7 +59,10 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 		fmt.Fprintln(c.Out, "this plan has read only a sample, so the start may find more")
 	}
 	if worst == deploy.Rejected {
-		return errors.New("this release would not start; change it as the plan says")
+		return errors.New("this release is rejected; change it as the plan says")
+	}
+	if isCodeUnseen {
+		fmt.Fprintln(c.Out, "safe does not cover changes to code: after you change a fold or a condition, raise SetStateVersion")
 	}
 	c.printRollback(program, results)
 	return nil
@@ -98,14 +101,18 @@ func (c *commandLine) printRollback(program deploy.Program, planned []deploy.Fin
 			fmt.Fprintf(&reasons, "  %s: %s\n", component.Release.Label(), line)
 		}
 	}
+	label := "rollback"
+	if program.HasRunBefore() { // The reader of a rollback's plan would take that word for this deployment.
+		label = "return to the release that runs now"
+	}
 	switch {
 	case !hasPast:
 		fmt.Fprintln(c.Out, "rollback: there is no previous release")
 	case isRejected:
-		fmt.Fprint(c.Out, "rollback: rejected\n", &reasons)
+		fmt.Fprint(c.Out, label, ": rejected\n", &reasons)
 	case reasons.Len() > 0:
-		fmt.Fprint(c.Out, "rollback: limited\n", &reasons)
+		fmt.Fprint(c.Out, label, ": limited\n", &reasons)
 	default:
-		fmt.Fprintln(c.Out, "rollback: works")
+		fmt.Fprint(c.Out, label, ": works\n")
 	}
 }

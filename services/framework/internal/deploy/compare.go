@@ -12,6 +12,8 @@ type Program struct {
 	// Outsiders returns the components in the log that the program does not have, as far as it may read them.
 	// The Release of each is its latest one. Only a few changes need them.
 	Outsiders func() []Component
+	// IsPlan adds the checks that would slow down the start of every instance.
+	IsPlan bool
 }
 
 // A Component is one part of a Program.
@@ -41,6 +43,11 @@ func (c Component) IsDeployed() bool {
 
 // HasOneFold reports whether it is certain that all releases of the component have had the same fold.
 func (c Component) HasOneFold() bool { return c.isNew() || c.FoldsAsEver() }
+
+// KeepsState reports whether the instances go on with the state that the previous release has folded.
+func (c Component) KeepsState() bool {
+	return len(c.Past) > 0 && c.Release.refoldReason(c.latest()) == ""
+}
 
 func (c Component) latest() Description { return c.Past[len(c.Past)-1] }
 
@@ -93,8 +100,12 @@ func Compare(p Program) []Findings {
 				c.compareMovedCalls(p)
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
+				c.reportNew(p)
 				c.reportPastEvents()
 			}
+		}
+		if p.IsPlan && c.KeepsState() && !c.Trimmed {
+			c.compareCode()
 		}
 		for _, writer := range p.Components {
 			c.compareWithWriter(writer)
@@ -153,6 +164,12 @@ func (c *comparison) reportMissing(in Input, e Event) {
 			c.noteIf(&Probe{Input: in, lacks: Members{member}}, "stored events of %s lack %s, which the release reads as zero", in, nameOf(member))
 		}
 	}
+}
+
+// HasRunBefore reports whether the program returns to an earlier release.
+func (p Program) HasRunBefore() bool {
+	return slices.ContainsFunc(p.Components, func(c Component) bool { return !c.IsDeployed() }) &&
+		!slices.ContainsFunc(p.Components, func(c Component) bool { return !c.isRollback() })
 }
 
 // Rollback returns why the releases that started last would be rejected once the program has run, and false if none

@@ -160,8 +160,8 @@ func TestEntityHasLeftTheProgram(t *testing.T) {
 		orders Component
 		want   Verdict
 	}{
-		"it runs elsewhere":     {Component{Release: alone, Past: []Description{together, alone}}, Safe},
-		"it has stored nothing": {Component{Release: together, Past: []Description{together}, IsEmpty: true}, Safe},
+		"it runs elsewhere":     {Component{Release: alone, Past: []Description{together, alone}}, New},
+		"it has stored nothing": {Component{Release: together, Past: []Description{together}, IsEmpty: true}, New},
 		"it may be renamed":     {Component{Release: together, Past: []Description{together}}, Rejected},
 	} {
 		invoices := Component{Release: entity("invoices", "rates"), Past: []Description{entity("invoices", "orders")}}
@@ -191,7 +191,7 @@ func TestReadersOfAnUpcastEvent(t *testing.T) {
 	writer := release("id cents")
 	writer.Events["old"] = Event{Members: Members{".id int", ".euros int"}, Becomes: "e"}
 	for readers, want := range map[string]Verdict{
-		"euros, cents": Safe, "id, id": Safe, "euros cents, euros cents": Safe, "id euros, id euros": Rejected, "cents, cents": Rejected,
+		"euros, cents": New, "id, id": New, "euros cents, euros cents": New, "id euros, id euros": Rejected, "cents, cents": Rejected,
 	} {
 		ofOld, ofNew, _ := strings.Cut(readers, ",")
 		reader := Description{Name: "b", Reads: []Read{

@@ -91,6 +91,16 @@ func (c *comparison) replayEffects(kind Kind) {
 	}
 }
 
+// compareCode rejects a fold or a condition that has changed without a version, as far as the recorded calls and timers show it.
+func (c *comparison) compareCode() {
+	for _, kind := range []Kind{Call, Timer} {
+		for _, name := range names(c.Release.effects(kind)) {
+			c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Differs},
+				fmt.Sprintf("the code asks for %s %s at other events than the log records, so a fold or a condition has changed", kind.word(), name), "raise SetStateVersion")
+		}
+	}
+}
+
 // rejectRepeats rejects a call or a timer that starts for the past events of streams which may have had it.
 func (c *comparison) rejectRepeats(kind Kind, name string) {
 	effect, subject := kind.Effect(name), kind.word()+" "+name

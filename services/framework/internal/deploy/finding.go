@@ -12,13 +12,15 @@ type Verdict int
 const (
 	// Safe means that the release starts on the existing state.
 	Safe Verdict = iota
+	// New means that no earlier release has had the component.
+	New
 	// Refold means that each instance folds its state again at its start.
 	Refold
 	// Rejected means that the release would repeat an effect or misread stored events.
 	Rejected
 )
 
-func (v Verdict) String() string { return [...]string{"safe", "refold", "rejected"}[v] }
+func (v Verdict) String() string { return [...]string{"safe", "new", "refold", "rejected"}[v] }
 
 // A Finding is the result of one change.
 type Finding struct {
@@ -92,6 +94,8 @@ const (
 	Withdrawn
 	// Unclaimed counts the streams with a finished one that the replay has not asked for. It stands for their next one.
 	Unclaimed
+	// Differs counts the streams with an event of the previous release after which only one of the two releases asks for it.
+	Differs
 	// Parked counts the events that the replay cannot fold. It has no Effect.
 	Parked
 )

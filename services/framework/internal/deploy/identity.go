@@ -46,6 +46,21 @@ func (c *comparison) compareIdentity(p Program) {
 	}
 }
 
+// reportNew names the entities that a new one may have been. Another program may declare the same types, so that is no reason to reject it.
+func (c *comparison) reportNew(p Program) {
+	if !c.isNew() {
+		return
+	}
+	if c.add(Finding{Verdict: New, Text: "no earlier release has had this name"}); !p.IsPlan {
+		return
+	}
+	for _, outsider := range p.Outsiders() {
+		if other := outsider.Release; includes(c.Release.Events, other.Events) && !outsider.IsEmpty && !c.isUnrelatedTo(other.Name) {
+			c.note("it has all event types of entity %s, but starts without its streams unless you add c.RenamedFrom(%q)", other.Label(), other.Name)
+		}
+	}
+}
+
 // MayRepeatCalls reports whether the component is a new entity with calls and past inputs.
 func (c Component) MayRepeatCalls() bool {
 	return c.isNew() && len(c.Release.Calls) > 0 && slices.ContainsFunc(c.Release.Reads, func(r Read) bool { return c.Records[r.Topic] > 0 })

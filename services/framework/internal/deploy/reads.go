@@ -66,9 +66,7 @@ func (c *comparison) reportPastEvents() {
 	if len(c.Past) > 0 {
 		previous = c.latest()
 	}
-	if c.isNew() {
-		c.note("the component is new")
-	} else if len(c.Past) == 0 || previous.partial {
+	if !c.isNew() && (len(c.Past) == 0 || previous.partial) {
 		return
 	}
 	for _, r := range c.Release.Reads {
