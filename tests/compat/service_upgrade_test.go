@@ -85,6 +85,19 @@ func upgradeService(t *testing.T, release string) {
 	if keys, err := os.ReadDir(charges); len(keys) != 3 {
 		t.Errorf("three sales were charged under %d keys: %v", len(keys), err)
 	}
+	if release != oldRelease {
+		return
+	}
+
+	// A call for past events has a start record in its stream, which the old release must skip.
+	second.start(young, "tip")
+	first.start(young, "tip")
+	first.await("/invoices/vase", `"Paid":2`)
+	if stream, err := testcluster.Get(t.Context(), client.Security{}, n.HTTP(1)+"/v1/topics/invoices/streams/vase"); strings.Count(string(stream), "stela.call.started") != 1 {
+		t.Errorf("the stream is %s: %v", stream, err)
+	}
+	first.start(old, "")
+	first.await("/invoices/vase", `"Paid":2`)
 }
 
 func buildAuction(t *testing.T, tree string) string {

@@ -49,6 +49,10 @@ func main() {
 	framework.On(c, "lots", "sold", nil, func(d *framework.Decider, _ invoice, e sale) error { return d.Append(e) })
 	framework.Call(c, name("charge", "debit"), func(s invoice) (int, bool) { return s.Due, true }, charge,
 		func(d *framework.Decider, _ invoice, e paid) error { return d.Append(e) })
+	if os.Getenv("CHANGE") == "tip" {
+		framework.Call(c, "tip", func(s invoice) (int, bool) { return 1, s.Paid > 0 }, charge,
+			func(d *framework.Decider, _ invoice, e paid) error { return d.Append(e) })
+	}
 	if os.Getenv("CHANGE") == "version" {
 		c.SetStateVersion(2)
 	}
