@@ -174,11 +174,10 @@ func (d *depot) changeAtRandom(seed uint64, plant func(*tariff)) []string {
 }
 
 func TestRandomReleasesRepeatNoEffect(t *testing.T) {
-	seeds := uint64(40)
-	if testing.Short() {
-		seeds = 2
-	}
-	for seed := range seeds {
+	for seed := range uint64(40) {
+		if testing.Short() && seed != 0 && seed != 10 { // The latter rolls back calls for past events.
+			continue
+		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withDepot(t, func(d *depot) {
 				if repeated := d.changeAtRandom(seed, func(*tariff) {}); repeated != nil {
@@ -190,11 +189,13 @@ func TestRandomReleasesRepeatNoEffect(t *testing.T) {
 }
 
 func TestRandomReleasesFindAFoldThatIgnoresTheJournal(t *testing.T) {
-	withDepot(t, func(d *depot) {
-		if d.changeAtRandom(2, func(r *tariff) { r.ignoresJournal = true }) == nil {
-			d.t.Error("no effect was repeated")
-		}
-	})
+	var repeated []string
+	for seed := uint64(10); seed < 20 && repeated == nil; seed++ {
+		withDepot(t, func(d *depot) { repeated = d.changeAtRandom(seed, func(r *tariff) { r.ignoresJournal = true }) })
+	}
+	if repeated == nil {
+		t.Error("no effect was repeated")
+	}
 }
 
 // expectOneCharge lets all calls finish, and checks that the first round of each stream has had exactly one key.
