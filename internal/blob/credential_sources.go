@@ -5,51 +5,15 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
-	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/smithy-go"
 )
-
-// A credentialProcess runs a profile's credential_process in place of the SDK, which would let the program
-// write to the node's log.
-type credentialProcess struct{ command string }
-
-// replace returns the provider to use for one that the SDK has chosen.
-func (p *credentialProcess) replace(provider aws.CredentialsProvider) aws.CredentialsProvider {
-	if aws.IsCredentialsProvider(provider, (*processcreds.Provider)(nil)) {
-		return processcreds.NewProviderCommand(p)
-	}
-	return provider
-}
-
-// findCommand must be called before a provider is used.
-func (p *credentialProcess) findCommand(loaded aws.Config) {
-	for _, source := range loaded.ConfigSources {
-		if read, ok := source.(config.SharedConfig); ok {
-			for profile := &read; profile != nil; profile = profile.Source {
-				p.command = profile.CredentialProcess
-			}
-		}
-	}
-}
-
-// NewCommand implements processcreds.NewCommandBuilder. Only a terminal gets the program's messages, since
-// the program may ask a person for a code there.
-func (p *credentialProcess) NewCommand(ctx context.Context) (*exec.Cmd, error) {
-	cmd, err := processcreds.DefaultNewCommandBuilder{Args: []string{p.command}}.NewCommand(ctx)
-	if info, unknown := os.Stderr.Stat(); err == nil && (unknown != nil || info.Mode()&fs.ModeCharDevice == 0) {
-		cmd.Stderr = nil
-	}
-	return cmd, err
-}
 
 // sourceAdvice has the next step after a failure, by the source with which a chain of credentials begins.
 var sourceAdvice = map[aws.CredentialSource]string{
@@ -66,15 +30,15 @@ var sourceAdvice = map[aws.CredentialSource]string{
 // explainFailure says why a provider has no credentials. The SDK's message may quote a token, or the output or
 // response with the very keys, so no part of it is used.
 func explainFailure(provider aws.CredentialsProvider, err error) string {
-	if _, ok := errors.AsType[*processcreds.ProviderError](err); ok {
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			return fmt.Sprintf("credential_process failed (%s); run it by hand to see its messages", exit.ProcessState)
-		}
-		return "the output of credential_process is invalid; make it print only JSON with Version 1, AccessKeyId and SecretAccessKey"
+	if failed, ok := errors.AsType[processError](err); ok {
+		return string(failed)
 	}
 	cause, advice := causeOf(err), "check the profile"
 	if call, ok := errors.AsType[*smithy.OperationError](err); ok {
 		cause = fmt.Sprintf("%s of %s: %s", call.OperationName, call.ServiceID, cause)
+	}
+	if response, ok := errors.AsType[statusError](err); ok && response.HTTPStatusCode() > 0 && isOutage(err) {
+		return cause + "; try again later"
 	}
 	if chain, ok := provider.(aws.CredentialProviderSource); ok {
 		sources := chain.ProviderSources()
@@ -83,6 +47,16 @@ func explainFailure(provider aws.CredentialsProvider, err error) string {
 		}
 	}
 	return cause + "; " + advice
+}
+
+// An outageError is a failure to get credentials that may pass.
+type outageError struct{ error }
+
+// isOutage reports whether the SDK would repeat a request for credentials. It leaves out the metadata
+// service, because that is the last resort, and unreachable on most machines.
+func isOutage(err error) bool {
+	call, ok := errors.AsType[*smithy.OperationError](err)
+	return ok && call.ServiceID != imds.ServiceID && retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err).Bool()
 }
 
 // errorCode matches codes such as AccessDenied, and no key or token.

@@ -28,7 +28,7 @@ const (
 	credentialsTimeout = 10 * time.Second
 	// keepLasting is how long keys without an expiry are kept, unless the bucket rejects them.
 	keepLasting = time.Hour
-	// keepAtLeast is how long any result of a search is kept. A program may take seconds, and all requests wait for it.
+	// keepAtLeast is how long any result of a search is kept. A program may take seconds, and requests without keys wait for it.
 	keepAtLeast = 5 * time.Second
 )
 
@@ -40,7 +40,8 @@ type keyring struct {
 	getenv func(string) string
 	atAWS  bool
 
-	mu         sync.Mutex // guards the fields below, and lets only one request renew them
+	mu         sync.Mutex    // guards the fields below
+	searching  chan struct{} // is nil unless a request searches for keys, and is closed when it has finished
 	keys       credentials.Value
 	err        error // is nil while keys are usable
 	failure    error // of the latest search, also if the earlier keys have stayed
@@ -54,7 +55,12 @@ func (k *keyring) get(ctx context.Context, transport http.RoundTripper, region s
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if time.Now().Before(k.renewAt) || time.Since(k.searchedAt) < keepAtLeast {
+	for k.searching != nil && !k.hasValidKeys() {
+		if err := k.awaitSearch(ctx); err != nil {
+			return credentials.Value{}, err
+		}
+	}
+	if k.searching != nil || time.Now().Before(k.renewAt) || time.Since(k.searchedAt) < keepAtLeast {
 		return k.keys, k.err
 	}
 	a, err := readAccount(k.getenv)
@@ -69,7 +75,12 @@ func (k *keyring) get(ctx context.Context, transport http.RoundTripper, region s
 		k.failure = nil
 		return keys, nil
 	}
-	switch keys, err = search(ctx, a, k.atAWS, transport, region); {
+	k.searching = make(chan struct{})
+	k.mu.Unlock()
+	keys, err = search(ctx, a, k.atAWS, transport, region)
+	k.mu.Lock()
+	close(k.searching)
+	switch k.searching = nil; {
 	case errors.Is(err, errNoCredentials) && !k.atAWS && a.name == "default" && a.profile["role_arn"] == "":
 		return credentials.Value{}, nil // A private server may need none.
 	case err != nil && ctx.Err() != nil: // The failure says nothing about the next request.
@@ -77,6 +88,23 @@ func (k *keyring) get(ctx context.Context, transport http.RoundTripper, region s
 	}
 	k.keep(keys, err)
 	return k.keys, k.err
+}
+
+// hasValidKeys reports whether there are keys that have neither expired nor been rejected.
+func (k *keyring) hasValidKeys() bool {
+	return k.err == nil && !k.renewAt.IsZero() && (k.keys.Expiration.IsZero() || time.Now().Before(k.keys.Expiration))
+}
+
+// awaitSearch releases mu until the current search or ctx ends.
+func (k *keyring) awaitSearch(ctx context.Context) error {
+	searching := k.searching
+	k.mu.Unlock()
+	defer k.mu.Lock()
+	select {
+	case <-searching:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }
 
 // keep stores the result of a search. After a failure, the earlier keys stay until they expire.
@@ -182,7 +210,11 @@ func search(ctx context.Context, a *account, atAWS bool, transport http.RoundTri
 	process.findCommand(loaded)
 	found, err := process.replace(loaded.Credentials).Retrieve(ctx)
 	if err != nil || !found.HasKeys() {
-		return none, fmt.Errorf(failure, explainFailure(loaded.Credentials, err))
+		explained := fmt.Errorf(failure, explainFailure(loaded.Credentials, err))
+		if isOutage(err) {
+			return none, outageError{explained}
+		}
+		return none, explained
 	}
 	return credentials.Value{AccessKeyID: found.AccessKeyID, SecretAccessKey: found.SecretAccessKey, SessionToken: found.SessionToken, Expiration: found.Expires}, nil
 }

@@ -216,3 +216,30 @@ func TestRolesUseTheNamedEndpoint(t *testing.T) {
 		}
 	}
 }
+
+func TestOutageOfSTSAtTheFirstRequest(t *testing.T) {
+	for _, test := range []struct {
+		status, failures int
+		want             string
+	}{
+		{http.StatusServiceUnavailable, 1, "<nil>"},
+		{statusRefused, 1, "<nil>"},
+		{http.StatusServiceUnavailable, 10, "try again later"},
+		{http.StatusForbidden, 1, "trust policy"},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			left := test.failures
+			getenv := account(t, viaRole+keys, "AWS_ENDPOINT_URL=https://127.0.0.1:1")
+			_, err := openDirect(t, loopback, getenv, func(w http.ResponseWriter, r *http.Request) {
+				if left--; left >= 0 {
+					w.WriteHeader(test.status)
+					return
+				}
+				cloud(w, r)
+			}).Get(t.Context(), "key", nil)
+			if !strings.Contains(fmt.Sprint(err), test.want) {
+				t.Errorf("%+v: got %v", test, err)
+			}
+		})
+	}
+}

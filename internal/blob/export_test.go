@@ -1,7 +1,9 @@
 package blob
 
 import (
+	"context"
 	"net/http"
+	"time"
 )
 
 // SetTransport makes a bucket send all requests through a transport, also those for credentials.
@@ -11,4 +13,16 @@ func SetTransport(s Store, transport http.RoundTripper) { s.(*bucket).transport 
 func Impatient(s Store) Store {
 	s.(*bucket).retryFor = 0
 	return s
+}
+
+// RenewKeysNow makes the next request search for keys, although the bucket's keys stay valid.
+func RenewKeysNow(s Store) {
+	b := s.(*bucket)
+	b.keys.searchedAt, b.keys.renewAt = time.Time{}, time.Now()
+}
+
+// RunCredentialProcess returns the error of a credential_process.
+func RunCredentialProcess(ctx context.Context, command string) error {
+	_, err := (&credentialProcess{command}).Retrieve(ctx)
+	return err
 }

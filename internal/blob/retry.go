@@ -97,7 +97,7 @@ func (b *bucket) retry(ctx context.Context, key string, upload []byte, request f
 			silence = min(2*silence, maxSilence)
 		}
 		spent, limit := time.Since(began), b.retryFor
-		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" && !b.reached.Load() {
+		if failed, ok := errors.AsType[*net.OpError](err); (a.lacksKeys || ok && failed.Op == "dial") && !b.reached.Load() {
 			limit = min(limit, unreachableFor)
 		}
 		if err = b.describe(key, err, a.keys); spent >= limit && count >= minAttempts {
@@ -129,7 +129,7 @@ func (a *attempt) mayPass(err error) bool {
 	response := minio.ToErrorResponse(err)
 	switch status := response.StatusCode; {
 	case a.lacksKeys, response.Code == "ExpiredToken": // Credentials that have worked before may be renewed.
-		return a.bucket.slowest.Load() > 0
+		return a.bucket.slowest.Load() > 0 || errors.As(err, new(outageError))
 	case errors.As(err, new(*tls.CertificateVerificationError)), errors.Is(err, http.ErrSchemeMismatch), status == http.StatusNotImplemented:
 		return false
 	case status >= http.StatusInternalServerError, status == http.StatusRequestTimeout, status == http.StatusTooManyRequests:
