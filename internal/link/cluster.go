@@ -30,6 +30,7 @@ type cluster struct {
 	name  string // for messages
 	kafka *kgo.Client
 	admin *kadm.Client
+	sizes fetchSizes
 }
 
 func newCluster(name string, kafka *kgo.Client) *cluster {

@@ -37,19 +37,32 @@ type chunk struct {
 	err  error
 }
 
-// A fetchByName is for topics without ids. A broker with an inter.broker.protocol.version below 2.8
-// has such topics, although it offers the versions of Fetch that need ids.
-type fetchByName struct{ *kmsg.FetchRequest }
+// A fetchRequest changes how franz-go sends a fetch.
+type fetchRequest struct {
+	*kmsg.FetchRequest
+	// byName is for topics without ids. A broker with an inter.broker.protocol.version below 2.8
+	// has such topics, although it offers the versions of Fetch that need ids.
+	byName bool
+}
 
-// MaxVersion returns the last version that names topics.
-func (fetchByName) MaxVersion() int16 { return 12 }
+// MaxVersion implements kmsg.Request.
+func (r fetchRequest) MaxVersion() int16 {
+	if r.byName {
+		return 12 // the last version that names topics
+	}
+	return r.FetchRequest.MaxVersion()
+}
+
+// Timeout implements kmsg.TimeoutRequest. Otherwise franz-go allows ten seconds for the whole response.
+func (fetchRequest) Timeout() int32 { return int32(transferTimeout.Milliseconds()) }
 
 // fetch returns a chunk for each of the positions, which have one leader. The leader fills the
 // response in their order.
 func (c *cluster) fetch(ctx context.Context, positions []position, maxBytes, partitionBytes int32, wait time.Duration) []chunk {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	request := kmsg.NewPtrFetchRequest()
+	leader, request := positions[0].leader, kmsg.NewPtrFetchRequest()
+	maxBytes = min(maxBytes, c.sizes.limit(leader))
 	request.MaxWaitMillis, request.MinBytes, request.MaxBytes, request.IsolationLevel = int32(wait.Milliseconds()), 1, maxBytes, readCommitted
 	indexes, names := make(map[partitionName]int, len(positions)), map[[16]byte]string{}
 	for i, p := range positions {
@@ -61,12 +74,11 @@ func (c *cluster) fetch(ctx context.Context, positions []position, maxBytes, par
 		last.Partitions = append(last.Partitions, wanted)
 		indexes[p.partitionName], names[p.topicID] = i, p.topic
 	}
-	var sent kmsg.Request = request
-	if _, lacksID := names[noTopicID]; lacksID {
-		sent = fetchByName{request}
-	}
-	received, err := c.kafka.Broker(int(positions[0].leader)).Request(ctx, sent)
+	_, lacksID := names[noTopicID]
+	began := time.Now()
+	received, err := c.kafka.Broker(int(leader)).Request(ctx, fetchRequest{request, lacksID})
 	response, _ := received.(*kmsg.FetchResponse)
+	c.sizes.adapt(leader, response, time.Since(began))
 	if err == nil {
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}
