@@ -113,6 +113,10 @@ func (h *hierarchy) limit(root fs.FS, group string, machine int64) (int64, error
 			return 0, err
 		}
 	}
+	// Version 1 also reports the limits of the ancestors that a container cannot see.
+	if n, err := readNumber(root, path.Join(dir, "memory.stat"), "hierarchical_memory_limit "); err == nil {
+		limit = min(limit, n)
+	}
 	return limit, nil
 }
 

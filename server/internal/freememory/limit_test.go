@@ -14,6 +14,8 @@ func TestLimit(t *testing.T) {
 		{"0::/a/b", "a/b/memory.max", "1000", 1000},
 		{"0::/a/b", "a/memory.high", "2000", 2000},
 		{"4:memory:/docker/x", "memory/memory.limit_in_bytes", "3000", 3000},
+		{"4:memory:/ecs/task/x", "memory/memory.stat", "cache 1\nhierarchical_memory_limit 4000\n", 4000},
+		{"4:memory:/", "memory/memory.stat", "hierarchical_memory_limit 9223372036854771712", 8 << 10},
 		{"0::/", "memory.max", "max", 8 << 10},
 	} {
 		root := fstest.MapFS{
