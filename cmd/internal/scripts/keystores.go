@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
 
@@ -46,7 +47,7 @@ func (p properties) tls() (*tls.Config, error) {
 		}
 	}
 	var err error
-	config.Certificates, err = p.clientCertificates()
+	config.Certificates, err = p.clientCertificates(trusted)
 	return config, err
 }
 
@@ -59,7 +60,7 @@ func poolOf(certificates []*x509.Certificate) *x509.CertPool {
 }
 
 // clientCertificates returns a chain for each key. As in Java, the client presents one whose authority the broker accepts.
-func (p properties) clientCertificates() (pairs []tls.Certificate, err error) {
+func (p properties) clientCertificates(trusted *store) (pairs []tls.Certificate, err error) {
 	chain := p.either("ssl.keystore.certificate.chain", "ssl.keystore.location", "ssl.certificate.pem", "ssl.certificate.location")
 	key := p.either("ssl.keystore.key", "ssl.key.pem", "ssl.key.location")
 	if p.get(chain)+p.get(key) == "" {
@@ -68,6 +69,10 @@ func (p properties) clientCertificates() (pairs []tls.Certificate, err error) {
 	own := &store{password: p.get("ssl.keystore.password"), keyPassword: p.get(p.either("ssl.key.password", "ssl.keystore.password")), wantsKey: true}
 	if err := cmp.Or(p.load(own, chain), p.load(own, key)); err != nil {
 		return nil, err
+	}
+	// OpenSSL completes the chain of a lone certificate from the trust store.
+	if len(own.certificates) == 1 && strings.HasPrefix(chain, "ssl.certificate.") {
+		own.certificates = append(own.certificates, trusted.certificates...)
 	}
 	for _, key := range own.keys {
 		if certificates := own.chainOf(key); len(certificates) > 0 {
@@ -182,6 +187,9 @@ func (s *store) readFile(path string) error {
 	case err != nil:
 		return err
 	case bytes.HasPrefix(data, []byte(jksMagic)):
+		if strings.ContainsFunc(s.password+s.keyPassword, func(r rune) bool { return r > unicode.MaxLatin1 }) {
+			return fmt.Errorf("it is in the format JKS, and its password has characters outside ISO 8859-1; "+convert, path, "JKS")
+		}
 		return s.readJKS(data)
 	case bytes.HasPrefix(data, []byte(jceksMagic)):
 		return fmt.Errorf("it is in the format JCEKS; "+convert, path, "JCEKS")
@@ -207,10 +215,18 @@ func (s *store) addCertificate(der []byte) error {
 	return nil
 }
 
+// jksPassword returns ISO 8859-1, because the library widens each byte to one of Java's characters.
+func jksPassword(password string) (latin1 []byte) {
+	for _, r := range password {
+		latin1 = append(latin1, byte(r))
+	}
+	return latin1
+}
+
 func (s *store) readJKS(data []byte) error {
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
 	// The password protects only the checksum at the end. Without one, Java skips that, too.
-	switch err := jks.Load(bytes.NewReader(data), []byte(s.password)); {
+	switch err := jks.Load(bytes.NewReader(data), jksPassword(s.password)); {
 	case err == nil:
 	case !strings.Contains(err.Error(), "invalid digest"):
 		return err
@@ -227,7 +243,7 @@ func (s *store) readJKS(data []byte) error {
 			chain = chain[:min(len(chain), 1)]
 		case !jks.IsPrivateKeyEntry(alias):
 		default:
-			entry, err := jks.GetPrivateKeyEntry(alias, []byte(s.keyPassword))
+			entry, err := jks.GetPrivateKeyEntry(alias, jksPassword(s.keyPassword))
 			if err != nil {
 				return fmt.Errorf("%w; check ssl.key.password", err)
 			}
@@ -276,6 +292,9 @@ func (s *store) readPEM(text string) error {
 		if err != nil {
 			return err
 		}
+	}
+	if len(s.certificates) == 0 && strings.Contains(text, "BEGIN TRUSTED CERTIFICATE") {
+		return errors.New("it has OpenSSL's TRUSTED CERTIFICATE blocks; name a plain bundle, or convert the brokers' authority with 'openssl x509 -in FILE -out new.pem'")
 	}
 	return nil
 }

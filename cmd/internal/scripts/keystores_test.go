@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/pavlo-v-chernykh/keystore-go/v4"
 )
 
 // copyStores changes to a copy of the files that OpenSSL and keytool have written, and returns the
@@ -38,6 +40,11 @@ func TestKeyStoresOfOtherTools(t *testing.T) {
 	for _, cipher := range []string{"pbe-sha1-3des", "pbe-sha1-rc2-128", "pbe-sha1-rc4-128", "pbe-md5-des", "pbes2-3des", "traditional-3des"} {
 		inputs[cipher] = "ssl.certificate.location=chain.pem\nssl.key.location=key-" + cipher + ".pem\nssl.key.password=key-secret"
 	}
+	leaf := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: chain[0].Raw})
+	if err := os.WriteFile("leaf.pem", leaf, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	inputs["an intermediate in the trust store"] = strings.Replace(inputs["pbes2-3des"], "chain.pem", "leaf.pem\nssl.ca.location=chain.pem", 1)
 	inputs["a key password that PKCS12 does not need"] = inputs["rc2.p12"] + "\nssl.key.password=unused"
 	request := &tls.CertificateRequestInfo{
 		AcceptableCAs: [][]byte{chain[1].RawIssuer}, Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256},
@@ -97,7 +104,8 @@ func TestTrustStoresOfOtherTools(t *testing.T) {
 func TestRejectedStoresNameTheNextStep(t *testing.T) {
 	copyStores(t)
 	whole := must(os.ReadFile("rc2.p12"))
-	if err := os.WriteFile("cut.p12", whole[:len(whole)/2], 0o600); err != nil {
+	trusted := bytes.ReplaceAll(must(os.ReadFile("authority.pem")), []byte("CERTIFICATE"), []byte("TRUSTED CERTIFICATE"))
+	if err := errors.Join(os.WriteFile("cut.p12", whole[:len(whole)/2], 0o600), os.WriteFile("trusted.pem", trusted, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for line, want := range map[string]string{
@@ -105,9 +113,29 @@ func TestRejectedStoresNameTheNextStep(t *testing.T) {
 		"ssl.truststore.location=cut.p12":     "keytool -importkeystore -srckeystore cut.p12",
 		"ssl.truststore.location=rc2.p12":     "password is wrong or missing",
 		"ssl.ca.location=.":                   "openssl rehash .",
+		"ssl.ca.location=trusted.pem":         "openssl x509",
 	} {
 		if _, err := readLines(io.Discard, "security.protocol=SSL", line); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
+	}
+}
+
+func TestJKSPasswordsOutsideASCII(t *testing.T) {
+	chain, jks := copyStores(t), keystore.New()
+	var file bytes.Buffer
+	if err := errors.Join(
+		jks.SetTrustedCertificateEntry("a", keystore.TrustedCertificateEntry{Certificate: keystore.Certificate{Type: "X509", Content: chain[1].Raw}}),
+		jks.Store(&file, []byte("secret\xa7\xe4")),
+		os.WriteFile("trust.jks", file.Bytes(), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	const lines = "ssl.truststore.location=trust.jks\nssl.truststore.password=secret"
+	if _, err := readLines(io.Discard, "security.protocol=SSL", lines+`\u00a7\u00e4`); err != nil {
+		t.Error(err)
+	}
+	if _, err := readLines(io.Discard, "security.protocol=SSL", lines+`\u20ac`); err == nil || !strings.Contains(err.Error(), "-srcstoretype JKS") {
+		t.Errorf("got %v, want the command that converts the store", err)
 	}
 }
