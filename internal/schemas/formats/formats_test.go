@@ -190,7 +190,7 @@ func TestRejectedProtobufSchemas(t *testing.T) {
 		strings.Repeat(";", maxTokens+1):                             "words and signs",
 		strings.Repeat("message "+strings.Repeat("M", 200)+" {", 6):  "name is longer",
 		`import "s";`: "imports itself",
-		`import "formats.go"; message V { optional Gone g = 1; }`: `no reference is named "formats.go"`,
+		`import "formats.go"; message V { optional Gone g = 1; }`: `Gone (no reference is named "formats.go")`,
 	} {
 		if _, err := Compile("PROTOBUF", []schemas.Source{{Name: "s", Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40s: %v, want %s", schema, err, want)

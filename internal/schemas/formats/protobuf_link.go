@@ -69,7 +69,7 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	}
 	file, err := linker.Link(parsed, imports, &l.symbols, handler)
 	if err != nil && len(l.missing) > 0 {
-		return nil, fmt.Errorf("no reference is named %.200s: %w", strings.Join(l.missing, " or "), err)
+		return nil, fmt.Errorf("%w (no reference is named %.200s)", err, strings.Join(l.missing, " or "))
 	}
 	if err != nil {
 		return nil, err
