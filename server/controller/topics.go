@@ -52,6 +52,9 @@ func (c *Controller) AlterConfigs(ctx context.Context, request *meta.AlterConfig
 		resource := &request.Resources[i]
 		c.awaitSettingSupport(wait, resource.Configs)
 		for _, setting := range resource.Configs {
+			if err := c.checkBrokerSetting(resource.Resource, setting); err != nil {
+				return nil, err
+			}
 			if err := c.checkConversion(ctx, resource.Resource, setting, request.Conversions); err != nil {
 				return nil, err
 			}
@@ -71,6 +74,9 @@ func (c *Controller) IncrementalAlterConfigs(ctx context.Context, request *meta.
 		for _, change := range request.Resources[i].Changes {
 			setting := meta.Setting{Name: change.Name, Value: change.Value}
 			c.awaitSettingSupport(wait, []meta.Setting{setting})
+			if err := c.checkBrokerSetting(request.Resources[i].Resource, setting); err != nil && change.Operation != meta.ConfigDelete {
+				return nil, err
+			}
 			if err := c.checkConversion(ctx, request.Resources[i].Resource, setting, request.Conversions); err != nil {
 				return nil, err
 			}
@@ -99,6 +105,15 @@ func (c *Controller) awaitSettingSupport(ctx context.Context, settings []meta.Se
 	for _, s := range settings {
 		c.awaitSupport(ctx, meta.RequiredFeature(s.Name, s.Value))
 	}
+}
+
+// checkBrokerSetting rejects a broker config that has to wait for a feature. An active controller of an earlier
+// release would store it as a custom config, and report success.
+func (c *Controller) checkBrokerSetting(r meta.Resource, s meta.Setting) error {
+	if r.Type != meta.ResourceBroker || s.Value == nil {
+		return nil
+	}
+	return c.View().CheckSupported(s.Name, *s.Value)
 }
 
 // AwaitFeature gives a new cluster the moment that it needs to agree on its feature level, and

@@ -287,9 +287,9 @@ func RequiredFeature(name string, value *string) Feature {
 	return 0
 }
 
-// checkSupported rejects a value that some nodes of the cluster may not know.
-func (m *StateMachine) checkSupported(name, value string) error {
-	if m.view.Supports(RequiredFeature(name, &value)) {
+// CheckSupported rejects a value that some nodes of the cluster may not know.
+func (v *View) CheckSupported(name, value string) error {
+	if v.Supports(RequiredFeature(name, &value)) {
 		return nil
 	}
 	return fmt.Errorf("%s=%q has to wait until every node runs this release without --hold-feature-level: %w", name, value, ErrInvalidConfig)
@@ -325,7 +325,7 @@ func (m *StateMachine) checkConfigs(t ResourceType, configs, before map[string]s
 		if err := key.Check(configs[name]); err != nil {
 			return err
 		}
-		if err := m.checkSupported(name, configs[name]); err != nil {
+		if err := m.view.CheckSupported(name, configs[name]); err != nil {
 			return err
 		}
 	}
