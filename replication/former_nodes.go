@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	iofs "io/fs"
 
 	"github.com/stela-db/stela/internal/fsync"
@@ -22,16 +23,28 @@ const addressesName = "addresses" // in the data directory: JSON
 // first start.
 const takingOverName = "taking-over"
 
-// NoteTakeOver makes the next start ask the former nodes again, if there are any.
+// refusedName is an empty file that keeps the node from starting once a start has found that the former cluster works.
+// A supervisor repeats the start for ever, and would otherwise take over as soon as the link fails for a moment.
+const refusedName = "take-over-refused"
+
+// ErrFormerClusterWorks says that a node of the cluster that a take-over would replace has a leader.
+var ErrFormerClusterWorks = errors.New("the cluster still works")
+
+// NoteTakeOver makes the next start ask the former nodes again, if there are any. It must be called before the
+// directory can start as their successor, since the power may fail at any time.
 func NoteTakeOver(fs log.FS, dir string, former map[int32]string) error {
 	if len(former) == 0 {
 		return nil
+	}
+	if err := fs.RemoveAll(fs.PathJoin(dir, refusedName)); err != nil {
+		return err
 	}
 	b, _ := json.Marshal(former) // It has only strings and numbers.
 	return writeFile(fs, fs.PathJoin(dir, takingOverName), b)
 }
 
 // ConfirmTakeOver calls check at the first start after NoteTakeOver, and at each start until that succeeds.
+// After ErrFormerClusterWorks, it fails until the operator deletes a file or repeats the take-over.
 func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) error) error {
 	path := fs.PathJoin(dir, takingOverName)
 	b, err := readFile(fs, path, maxRegistryBytes)
@@ -43,7 +56,19 @@ func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) 
 	}
 	var former map[int32]string
 	_ = json.Unmarshal(b, &former) // A damaged file must not prevent the start.
-	if err := check(former); err != nil {
+	refused := fs.PathJoin(dir, refusedName)
+	advice := "to call the take-over off, move this node's directory away and start it with --join; " +
+		"to go on with it, stop the former nodes, whose newer writes this node lacks, and delete " + refused
+	switch _, err := fs.Stat(refused); {
+	case err == nil:
+		return fmt.Errorf("an earlier start has found that %w; %s", ErrFormerClusterWorks, advice)
+	case !errors.Is(err, iofs.ErrNotExist):
+		return err
+	}
+	switch err := check(former); {
+	case errors.Is(err, ErrFormerClusterWorks):
+		return errors.Join(fmt.Errorf("%w; %s", err, advice), writeFile(fs, refused, nil))
+	case err != nil:
 		return err
 	}
 	// The file must not return, because a node that has taken writes no longer gives way.

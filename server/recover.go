@@ -69,6 +69,8 @@ type Recovery struct {
 	Ends map[string][]record.Offset
 	// Newest is the latest timestamp of a record, which tells how old the directory is. It is zero without records.
 	Newest time.Time
+	// NewestByShard has that time for each shard with records. A node that was catching up may be far behind in some.
+	NewestByShard map[record.Shard]time.Time
 	// Quick says that a take-over has found the directory and the tier whole, and has not searched them for damage.
 	Quick bool
 	// Superseded has the IDs of the clusters whose nodes this one stops, including those of earlier take-overs.
@@ -121,8 +123,8 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 	var former map[int32]string
 	if err == nil && config.TakeOver != nil && len(found.Superseded) > 0 {
 		if former, err = replication.ReadAddresses(fs, dir); err == nil {
-			check := takeOverCheck{config.TakeOver, identity.Node, found.Superseded, config.Logger, adviceForCommand}
-			err = cmp.Or(check.run(context.Background(), former), checkCopied(identity.Node, found.Uncopied))
+			check := takeOverCheck{config.TakeOver, identity.Node, found.Superseded, config.Logger}
+			err = cmp.Or(check.runForCommand(context.Background(), former), checkCopied(identity.Node, found.Uncopied))
 		}
 	}
 	if err != nil && !strings.Contains(err.Error(), unchanged) {
@@ -131,11 +133,11 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 	if err != nil || !config.Accept {
 		return found, err
 	}
+	if err := replication.NoteTakeOver(fs, dir, former); err != nil {
+		return nil, err
+	}
 	r := &recoveringNode{stoppedNode: newStoppedNode(fs, dir, identity, config.Logger), config: config, quick: rehearsal.quick, cutDir: fs.PathJoin(dir, "log", log.CutName)}
 	found, err = r.run(func(*log.Log) ([]record.Position, error) { return rehearsal.damage, nil })
-	if err == nil {
-		err = replication.NoteTakeOver(fs, dir, former)
-	}
 	if err != nil && r.hasBegun {
 		err = &unfinishedError{dir, err}
 	}
@@ -256,7 +258,7 @@ func (r *Recovery) add(found *replication.Recovery, report *recovery.Report) {
 		})
 	}), report.Records...)
 	r.Transactions = append(r.Transactions, report.Transactions...)
-	r.Uncopied, r.Newest = append(r.Uncopied, found.Uncopied...), report.Newest
+	r.Uncopied, r.Newest, r.NewestByShard = append(r.Uncopied, found.Uncopied...), report.Newest, report.NewestByShard
 	r.UnknownPartitions = max(r.UnknownPartitions, report.UnknownPartitions)
 }
 

@@ -71,8 +71,8 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	var supersedes []string
 	if config.TakeOver != nil {
 		supersedes = from.RelatedClusters()
-		check := takeOverCheck{config.TakeOver, cmp.Or(config.Node, DefaultNode), supersedes, cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), adviceForCommand}
-		if err := check.run(ctx, from.Addresses); err != nil {
+		check := takeOverCheck{config.TakeOver, cmp.Or(config.Node, DefaultNode), supersedes, cmp.Or(config.Logger, slog.New(slog.DiscardHandler))}
+		if err := check.runForCommand(ctx, from.Addresses); err != nil {
 			return nil, err
 		}
 	}
@@ -98,10 +98,8 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	}
 	switch err := r.run(interrupted); {
 	case err == nil:
-		if r.releaseTier(); config.TakeOver != nil {
-			err = replication.NoteTakeOver(fs, dir, from.Addresses)
-		}
-		return &r.Restored, err
+		r.releaseTier()
+		return &r.Restored, nil
 	case isLasting(err):
 		return nil, errors.Join(err, r.abandon())
 	default:
@@ -175,6 +173,9 @@ func (r *restorer) run(interrupted []byte) error {
 	}
 	if err == nil && hasErasures {
 		err = r.withBroker(r.completeErasures)
+	}
+	if err == nil && r.config.TakeOver != nil {
+		err = replication.NoteTakeOver(fs, dir, r.from.Addresses)
 	}
 	if err != nil {
 		return err

@@ -23,7 +23,8 @@ const formerNodeTimeout = 2 * time.Second
 
 // TakeOver makes the result of Recover or Restore replace its former cluster. The nodes of that cluster stop
 // with a *FencedError when they find a node of the new one at a peer's address, and keep their data.
-// Nothing is changed if one of them responds and has a leader. The node's first start fails in that case too.
+// Nothing is changed if one of them responds and has a leader. The node's first start fails in that case too, and so
+// do later ones until the operator decides.
 type TakeOver struct {
 	// Certs is the node's directory of certificates. It is needed only if a former node responds with TLS.
 	Certs   string
@@ -40,21 +41,14 @@ type takeOverCheck struct {
 	node     int32    // that takes over
 	clusters []string // that it supersedes
 	logger   *slog.Logger
-	advice   string // if the former cluster works
 }
-
-const (
-	adviceForCommand = "stop its nodes to replace it, or leave out --take-over for a drill" + unchanged
-	adviceForStart   = "to call the take-over off, move this node's directory away and start it with --join; " +
-		"to go on with it, stop the former nodes, whose newer writes this node lacks"
-)
 
 // confirmTakeOver repeats the check of a take-over before the node can fence another. A link often returns while
 // the operator is still deciding, and the former cluster then has the only copy of its newer writes.
 func (s *Server) confirmTakeOver(superseded []string) error {
 	c := &s.config
 	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string) error {
-		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network}, c.Node, superseded, s.logger, adviceForStart}
+		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network}, c.Node, superseded, s.logger}
 		return check.run(context.Background(), former)
 	})
 }
@@ -66,6 +60,15 @@ func checkCopied(node int32, uncopied []record.Shard) error {
 	}
 	return fmt.Errorf("node %d had not finished copying the shards %v, so it may lack records of any age; restore a backup with --take-over instead, "+
 		"or accept that loss by running this command first without --take-over and then with it", node, uncopied)
+}
+
+// runForCommand is run with the advice for a recovery or a restore.
+func (c takeOverCheck) runForCommand(ctx context.Context, addresses map[int32]string) error {
+	err := c.run(ctx, addresses)
+	if errors.Is(err, replication.ErrFormerClusterWorks) {
+		return fmt.Errorf("%w; stop its nodes to replace it, or leave out --take-over for a drill%s", err, unchanged)
+	}
+	return err
 }
 
 // run asks the nodes at some cluster addresses.
@@ -101,7 +104,7 @@ func (c takeOverCheck) ask(ctx context.Context, node int32, address string) erro
 		}
 	}
 	if err == nil && hasLeader && slices.Contains(c.clusters, cluster) {
-		return fmt.Errorf("the cluster still works, since node %d at %s has a leader; %s", node, address, c.advice)
+		return fmt.Errorf("%w, since node %d at %s has a leader", replication.ErrFormerClusterWorks, node, address)
 	}
 	return nil
 }

@@ -140,7 +140,13 @@ func TestAbandonedTakeOverDoesNotStopTheCluster(t *testing.T) {
 		c.wantRunning()
 		produce(t, c.leading(), "t", "production")
 
+		c.isolate("n3", 1, 2) // The link fails again while a supervisor keeps starting the node.
+		refusal := DefaultData + "/take-over-refused"
+		wantNoStart(t, c.config(3), "delete "+refusal)
+		c.pipes.UnblockAll()
+
 		c.stop() // The operator goes on after all. Only the first start gives way.
+		noError(t, c.disks[3].Remove(refusal))
 		c.start(3)
 		c.stopNode(3)
 		c.start(1)
@@ -148,6 +154,22 @@ func TestAbandonedTakeOverDoesNotStopTheCluster(t *testing.T) {
 		c.ready()
 		c.start(3)
 		c.wantFenced(1, 2)
+	})
+}
+
+func TestRepeatedTakeOverLiftsTheRefusal(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTrioWithSpare(t)
+		c.isolate("n3", 1, 2)
+		c.stopNode(3)
+		c.takeOver(3)
+		c.pipes.UnblockAll()
+		time.Sleep(10 * time.Second)
+		wantNoStart(t, c.config(3), stillWorks)
+		c.stop()
+		c.takeOver(3)
+		c.start(3)
+		wantNoStart(t, c.config(1), fenced)
 	})
 }
 
@@ -186,8 +208,9 @@ func TestTakeOverTellsTheAgeOfTheData(t *testing.T) {
 		c, written := newTrioWithSpare(t), time.Now()
 		c.stop()
 		time.Sleep(time.Hour)
-		if newest := c.takeOver(3).Newest; written.Sub(newest).Abs() > 10*time.Second {
-			t.Errorf("the newest record is from %v, want %v", newest, written)
+		found := c.takeOver(3)
+		if written.Sub(found.Newest).Abs() > 10*time.Second || !found.NewestByShard[1].Equal(found.Newest) {
+			t.Errorf("the newest record is from %v, and in each shard from %v, want %v", found.Newest, found.NewestByShard, written)
 		}
 	})
 }
@@ -353,6 +376,7 @@ func TestRestoreTakesOver(t *testing.T) {
 		c.pipes.UnblockAll()
 		wantNoStart(t, c.config(3), stillWorks)
 		c.isolate("n3", 1, 2)
+		noError(t, c.disks[3].Remove(DefaultData+"/take-over-refused"))
 		c.start(3)
 		c.pipes.UnblockAll()
 		c.wantFenced(1, 2)

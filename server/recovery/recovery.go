@@ -70,6 +70,8 @@ type Report struct {
 	Ends map[string][]record.Offset
 	// Newest is the latest timestamp of a record, or zero.
 	Newest time.Time
+	// NewestByShard has that time for each shard with records.
+	NewestByShard map[record.Shard]time.Time
 }
 
 // A LostRange holds the records of a partition from offset From up to, but not including, To.

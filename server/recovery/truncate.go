@@ -93,6 +93,21 @@ func (r *repair) skipLeftovers(shard record.Shard) error {
 	})
 }
 
+// noteTimestamp counts the timestamp of a partition's last run towards the age of the directory.
+func (r *repair) noteTimestamp(shard record.Shard, millis int64) {
+	stamp := time.UnixMilli(millis)
+	// A producer's clock may be ahead, which would hide the directory's age for good.
+	if millis <= 0 || time.Until(stamp) >= time.Minute || !stamp.After(r.NewestByShard[shard]) {
+		return
+	}
+	if r.NewestByShard == nil {
+		r.NewestByShard = map[record.Shard]time.Time{}
+	}
+	if r.NewestByShard[shard] = stamp; stamp.After(r.Newest) {
+		r.Newest = stamp
+	}
+}
+
 // truncatePartition makes a partition end before the newest records that it has lost, so that their
 // offsets are assigned again. A partition that has lost all records begins where it ended. It may
 // have lost older records too, if they were rewritten or damaged: it keeps a gap there, as do its
@@ -102,10 +117,7 @@ func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id re
 	if err != nil {
 		return err
 	}
-	// A producer's clock may be ahead, which would hide the directory's age for good.
-	if stamp := time.UnixMilli(last.MaxTimestamp); last.MaxTimestamp > 0 && stamp.After(r.Newest) && time.Until(stamp) < time.Minute {
-		r.Newest = stamp
-	}
+	r.noteTimestamp(shard, last.MaxTimestamp)
 	next, end := max(row.HighWatermark, last.Last+1), row.LogStart
 	if len(kept) > 0 {
 		end = max(end, kept.Newest().Last+1)

@@ -34,6 +34,8 @@ type recoverReport struct {
 	UnknownPartitions int                  `json:"unknownPartitions"`
 	Newest            time.Time            `json:"newestRecord,omitzero"`
 
+	NewestByShard map[record.Shard]time.Time `json:"newestRecordByShard,omitempty"`
+
 	TakeOver   bool                       `json:"takeOver"`
 	Quick      bool                       `json:"quick"`
 	Superseded []string                   `json:"superseded,omitempty"` // clusters
@@ -132,6 +134,10 @@ func newRecoverReport(data string, found *server.Recovery, accepted bool) recove
 		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Damaged: found.Damaged,
 		Corrected: found.Corrected, Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
 		Quick: found.Quick, Superseded: found.Superseded, WasFenced: found.WasFenced, Newest: found.Newest.UTC(),
+		NewestByShard: map[record.Shard]time.Time{},
+	}
+	for shard, newest := range found.NewestByShard {
+		report.NewestByShard[shard] = newest.UTC()
 	}
 	if len(found.Uncopied) > 0 {
 		report.Missing = append(report.Missing, fmt.Sprintf("what the node had not yet copied of the shards %v", found.Uncopied))
@@ -165,6 +171,9 @@ func (r *recoverReport) tables() []*command.Table {
 	if r.Cluster && !r.Newest.IsZero() {
 		head.Add("newest record", fmt.Sprintf("%s, %v ago; a backup or another node may have newer ones",
 			r.Newest.Format(time.RFC3339), max(0, time.Since(r.Newest).Round(time.Second))))
+		if text := r.stalestShard(); text != "" {
+			head.Add("stalest shard", text)
+		}
 	}
 	if r.Quick {
 		head.Add("not checked", "the older part of the log, and the contents of the tier; the running node searches its log for damage")
@@ -198,6 +207,19 @@ func (r *recoverReport) tables() []*command.Table {
 		tables = append(tables, rows)
 	}
 	return tables
+}
+
+// stalestShard describes the shard whose records end first, or returns "" if all end at about the same time.
+// The directory cannot tell an idle shard from one that the node had not caught up with.
+func (r *recoverReport) stalestShard() (text string) {
+	longest := 10 * time.Second // A backup is no more exact than that.
+	for _, shard := range slices.Sorted(maps.Keys(r.NewestByShard)) {
+		if gap := r.Newest.Sub(r.NewestByShard[shard]); gap > longest {
+			longest = gap
+			text = fmt.Sprintf("shard %d ends %v earlier; either it was idle, or this node was still catching up and lacks its later records", shard, gap.Round(time.Second))
+		}
+	}
+	return text
 }
 
 // fences reports whether the recovery stops the nodes of a former cluster.

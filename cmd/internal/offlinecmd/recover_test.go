@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/recovery"
 )
@@ -73,6 +74,19 @@ func TestRecoverSaysWhenToTakeOver(t *testing.T) {
 	} {
 		if head := fmt.Sprint(report.tables()[0]); !strings.Contains(head, want) {
 			t.Errorf("%q is missing in %s", want, head)
+		}
+	}
+}
+
+// A standby that returns catches up with each shard separately, so its newest record may hide a large gap.
+func TestRecoverNamesTheStalestShard(t *testing.T) {
+	now := time.Now()
+	for behind, want := range map[time.Duration]bool{time.Second: false, time.Hour: true} {
+		found := &server.Recovery{Newest: now, NewestByShard: map[record.Shard]time.Time{1: now, 2: now.Add(-behind), 3: now.Add(-behind / 2)}}
+		found.Cluster = true
+		report := newRecoverReport("data", found, false)
+		if head := fmt.Sprint(report.tables()[0]); strings.Contains(head, "shard 2 ends 1h0m0s earlier") != want {
+			t.Errorf("with a shard that is %v behind, the report is %s", behind, head)
 		}
 	}
 }
