@@ -125,7 +125,7 @@ func (c *connection) logClose(err error) {
 		return
 	}
 	if !errors.Is(err, errMalformed) && !errors.Is(err, errNotAuthenticated) && !errors.Is(err, network.ErrHandshake) && !errors.Is(err, access.ErrRevoked) &&
-		!errors.Is(err, errAboveQuota) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		!errors.Is(err, errOldClient) && !errors.Is(err, errAboveQuota) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.server.logger.Debug("kafka: connection ended", "remote", c.conn.RemoteAddr(), "error", err)
 		return
 	}
@@ -174,6 +174,8 @@ func (c *connection) request(size uint32) error {
 	switch {
 	case h.key == keyAPIVersions && !api.supports(h.version):
 		return c.respondUnsupportedVersion(h)
+	case api != nil && h.version >= 0 && h.version < api.max && !api.supports(h.version):
+		return c.rejectOldClient(api, h)
 	case api == nil || !api.supports(h.version):
 		return fmt.Errorf("key %d version %d is not served: %w", h.key, h.version, errMalformed)
 	case h.key == keyProduce && int(size) <= limits.ProduceBytes:

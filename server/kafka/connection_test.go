@@ -560,3 +560,28 @@ func TestListen(t *testing.T) {
 		t.Errorf("a listener everywhere advertises %+v", got)
 	}
 }
+
+// An old client sees only a disconnect, so the node's log must say which program to change.
+func TestOldClientIsNamed(t *testing.T) {
+	framed := func(body []byte) []byte {
+		return append(binary.BigEndian.AppendUint32(nil, uint32(len(body))), body...)
+	}
+	for _, test := range []struct {
+		frame []byte
+		want  string
+	}{
+		{framed([]byte("\x00\x00\x00\x02\x00\x00\x00\x01\x00\x07billing")), `produce version 2 from client \"billing\": the protocol version is too old`},
+		{frameOf(1, 3, 1, nil), `fetch version 3 from client \"\": the protocol version is too old`},
+		{framed([]byte("\x00\x08\x00\x01\x00\x00\x00\x01\x7f\xffcut")), `offset_commit version 1 from client \"cut\"`},
+		{framed([]byte("\x00\x02\x00\x00\x00\x00\x00\x01")), `list_offsets version 0 from client \"\"`},
+		{frameOf(3, 99, 1, nil), "key 3 version 99 is not served"},
+	} {
+		dial, logged := start(t, Limits{})
+		conn := dial()
+		_, _ = conn.Write(test.frame)
+		checkClosed(t, test.want, conn)
+		if !strings.Contains(logged.String(), test.want) {
+			t.Errorf("no line has %s:\n%s", test.want, logged)
+		}
+	}
+}
