@@ -34,6 +34,7 @@ func TestSlowLine(t *testing.T) {
 					conn, err := m.from.nodes.Pipes.Host("client").Dial(ctx, address)
 					return slowConn{conn}, err
 				})}
+				m.Cleanup(settle) // A connection may still be in its sleep when the link ends.
 				l := m.start()
 				for range 30 {
 					if settle(); !test.mayStall {
