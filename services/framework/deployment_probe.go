@@ -32,7 +32,7 @@ type inspection struct {
 	definition Definition // with its stored starts
 	shared     *checkpoints.Log
 	partitions int32  // of its own topic
-	keptFold   string // stands for the previous release in the journal, if the new one keeps its state
+	foldID     string // names the release whose records the replay takes for its own: the previous one if the state is kept
 }
 
 // confirm returns the findings that the stored events do not refute, with their evidence. It reads each topic once.

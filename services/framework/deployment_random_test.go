@@ -296,6 +296,21 @@ func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
 	})
 }
 
+// A team that corrects a release after its rollback easily keeps that release's version.
+func TestPlanRejectsTheVersionOfOtherCode(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		first, rolledBack := tariff{from: 2, isSilent: true}, tariff{from: 1, isSilent: true}
+		corrected := tariff{declare: func(c *Entity[parcel]) { c.SetStateVersion(2) }, isSilent: true}
+		d.must(d.deploy(0, d.release(first), false))
+		d.must(d.deploy(0, d.release(rolledBack), false))
+		d.command(0, "a", "open", nil)
+		d.must(d.deploy(0, d.release(first), false))
+		d.expectPlan(rolledBack, "status 0")
+		d.expectPlan(tariff{isSilent: true}, "status 0", "call charge starts for past events (1, ")
+		d.expectPlan(corrected, "status 1", "call charge would wait, because an earlier release with other code has had this version (1, ", "raise SetStateVersion")
+	})
+}
+
 func (d *depot) expectPlan(r tariff, parts ...string) {
 	d.t.Helper()
 	plan := d.plan(d.release(r))

@@ -67,7 +67,7 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 		h.trace(tx, &e)
 		return err
 	}
-	h.core = &Core{definition: d, database: database, foldID: n.keptFold, decoders: map[string]event.Decoder{d.Topic: decoder}}
+	h.core = &Core{definition: d, database: database, foldID: n.foldID, decoders: map[string]event.Decoder{d.Topic: decoder}}
 	if _, err := h.core.dropUnread(n.shared.DroppedEvents(func(string) string { return partition.id })); err != nil {
 		return err
 	}
@@ -182,8 +182,11 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 		if add(deploy.Starts, effect, stream, 1); t.Unmatched > 0 {
 			add(deploy.RepeatsUnmatched, effect, stream, 1)
 		}
-		if unrecordedWriter(tx, stream, effect) == byUnknown {
+		switch unrecordedWriter(tx, stream, effect) {
+		case byUnknown:
 			add(deploy.StartsUnknown, effect, stream, 1)
+		case byOwnFold:
+			add(deploy.StartsOwn, effect, stream, 1)
 		}
 		if t.Unmatched > 0 || t.Stored && isCall(effect) || t.Outcome != "" && h.isDue(tx, stream, effect) {
 			add(deploy.Repeats, effect, stream, 1)

@@ -96,8 +96,8 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	if c.IsDeployed() && !s.strict {
 		return c, nil
 	}
-	if c.KeepsState() {
-		n.keptFold = foldIDOf(c.Past[len(c.Past)-1])
+	if n.foldID = foldIDOf(c.Release); c.KeepsState() {
+		n.foldID = foldIDOf(c.Past[len(c.Past)-1])
 	}
 	for _, topic := range d.foldedTopics() {
 		retained, err := s.retained(ctx, topic)

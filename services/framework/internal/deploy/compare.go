@@ -104,7 +104,7 @@ func Compare(p Program) []Findings {
 				c.reportPastEvents()
 			}
 		}
-		if p.IsPlan && c.KeepsState() && !c.Trimmed {
+		if p.IsPlan && len(c.Past) > 0 && !c.Trimmed {
 			c.compareCode()
 		}
 		for _, writer := range p.Components {

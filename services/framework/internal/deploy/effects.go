@@ -93,10 +93,24 @@ func (c *comparison) replayEffects(kind Kind) {
 
 // compareCode rejects a fold or a condition that has changed without a version, as far as the recorded calls and timers show it.
 func (c *comparison) compareCode() {
+	if !c.KeepsState() {
+		c.rejectReusedVersion()
+		return
+	}
 	for _, kind := range []Kind{Call, Timer} {
 		for _, name := range names(c.Release.effects(kind)) {
 			c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Differs},
 				fmt.Sprintf("the code asks for %s %s at other events than the log records, so a fold or a condition has changed", kind.word(), name), "raise SetStateVersion")
+		}
+	}
+}
+
+// rejectReusedVersion rejects a refold whose calls for past events the instances would hold back until the version is raised.
+func (c *comparison) rejectReusedVersion() {
+	for _, name := range names(c.Release.Calls) {
+		if isKeyedByStream := c.Release.Calls[name]; !isKeyedByStream {
+			c.rejectIf(&Probe{Effect: Call.Effect(name), Fact: StartsOwn},
+				"call "+name+" would wait, because an earlier release with other code has had this version", "raise SetStateVersion to a number that no release has had")
 		}
 	}
 }

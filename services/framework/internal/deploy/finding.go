@@ -84,6 +84,8 @@ const (
 	Starts
 	// StartsUnknown counts the streams of Starts in which it starts at an event whose writer has recorded nothing.
 	StartsUnknown
+	// StartsOwn counts the streams of Starts in which it starts at an event whose writer had the same declarations and version.
+	StartsOwn
 	// Unmatched counts the outcomes of occurrences that the replay has never asked for.
 	Unmatched
 	// RepeatsUnmatched counts the streams of Starts that have such an outcome.
