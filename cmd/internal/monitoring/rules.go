@@ -135,7 +135,8 @@ func Alerts() []Alert {
 		{
 			// This counts records rather than dead letters, because a queue without a dead-letter topic drops them.
 			"StelaQueueRecordsFailed", "increase(max by (job, queue) (stela_queue_failed_records_total)[1h:1m]) > 0", "0m", false,
-			"Queue {{ $labels.queue }} has given up records.", "'stela queue peek --dead' shows their errors, and 'stela queue redrive' delivers them again.",
+			"Queue {{ $labels.queue }} has given up records.",
+			"If it has a dead-letter topic, 'stela queue peek --dead' shows their errors, and 'stela queue redrive' delivers them again.",
 		},
 		{
 			// A record that waits for a retry or is in flight may be old although the workers keep up.
