@@ -23,7 +23,6 @@ var headlines = []headline{
 	{what: "writes to 1,000 partitions, MB/s", workload: "partitions-1000", figure: FigureThroughput},
 	{what: "writes without linger, records/s", workload: "no-linger", figure: FigureRate},
 	{what: "a steady 20 MB/s, p99, ms", workload: "steady", figure: FigureP99, smallerIsBetter: true},
-	{what: "nodes' CPU time per record for 180 small clients with TLS, µs", workload: "fleet", part: "200 records/s", figure: FigureServerRecordCPU, smallerIsBetter: true},
 	{what: "one record at a time, p50, ms", workload: "one-in-flight", figure: FigureP50, smallerIsBetter: true},
 	{what: "one record at a time, p99, ms", workload: "one-in-flight", figure: FigureP99, smallerIsBetter: true},
 	{what: "one record at a time, p99.9, ms", workload: "one-in-flight", figure: FigureP999, smallerIsBetter: true},

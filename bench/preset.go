@@ -22,7 +22,7 @@ var preset = []struct {
 	{"distance", []string{peerKafka}},
 	{"light-orders", []string{peerBaseline}},
 	{"continuous-backup", nil},
-	{"fleet", []string{peerBaseline, peerKafka}},
+	{"fleet", []string{peerBaseline}}, // Kafka would leave two cores no idle time, even at the lower rate.
 	{"mixed-reads", []string{peerBaseline, peerKafka}},
 	{"appends", []string{peerOneShard, peerSpread, peerBaseline, peerNATSSync, peerPostgres}},
 	{"no-linger", []string{peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync}},
