@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -154,6 +155,19 @@ func TestAbandonedTakeOverDoesNotStopTheCluster(t *testing.T) {
 		c.ready()
 		c.start(3)
 		c.wantFenced(1, 2)
+	})
+}
+
+func TestTakeOverWarnsAboutLeftoverPeers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, logged := newTrioWithSpare(t), &sharedLog{}
+		c.stop()
+		c.takeOver(3)
+		c.also(func(config *Config) { config.Logger = slog.New(slog.NewTextHandler(logged, nil)) })
+		c.start(3)
+		if c.stopNode(3); !strings.Contains(logged.text.String(), "has taken over with --peers") {
+			t.Errorf("the log is %s", &logged.text)
+		}
 	})
 }
 

@@ -3,6 +3,7 @@ package admin
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -30,5 +31,14 @@ func TestOneProblemHidesNoOther(t *testing.T) {
 	want := []string{"backup-not-on-all-nodes", "clock-wrong", "crowded-rack", "more-open", "no-leader", "retention-paused", "unreachable", "wrong-setup"}
 	if got := slices.Sorted(maps.Keys(problems)); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestTwoRacksMayHaveAStandby(t *testing.T) {
+	for racks, want := range map[string]bool{"aab": true, "aaa": false, "aaabc": false} {
+		seen := observations{racks: strings.Split(racks, "")}
+		if summary, _ := seen.findCrowdedRack(); !strings.Contains(summary, "three racks") || strings.Contains(summary, "standby") != want {
+			t.Errorf("with the racks %s, the summary is %q", racks, summary)
+		}
 	}
 }

@@ -22,8 +22,11 @@ func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	}
 	for _, rack := range o.racks {
 		if rack != "" && !slices.Contains(o.leaderRacks, rack) && 2*nodes[rack] >= len(o.racks) {
-			return fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: spread them over three racks.",
-				o.describeReadiness(), rack, nodes[rack]), ""
+			advice := "spread them over three racks"
+			if len(nodes) == 2 {
+				advice += ", or set leader.racks if the other rack is a standby"
+			}
+			return fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: %s.", o.describeReadiness(), rack, nodes[rack], advice), ""
 		}
 	}
 	return "", ""

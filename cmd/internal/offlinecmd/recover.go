@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -95,6 +97,11 @@ the space.`,
 }
 
 func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool) error {
+	if accept {
+		if err := checkOwner(data, os.Geteuid()); err != nil {
+			return err
+		}
+	}
 	cold, err := backups.OpenTier(location, g.Getenv)
 	if err != nil {
 		return err
@@ -127,6 +134,17 @@ func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool)
 		report.Ends = found.Ends
 	}
 	return g.Print(report, report.tables()...)
+}
+
+// checkOwner keeps root from leaving files that the node cannot read. The directory itself says nothing about the
+// node's user, because a mounted volume often belongs to another one.
+func checkOwner(data string, user int) error {
+	var stat syscall.Stat_t
+	if syscall.Stat(filepath.Join(data, "identity"), &stat) == nil && int(stat.Uid) != user {
+		return command.WithHint(fmt.Errorf("the files in %s belong to user %d, who could not read those that this command writes", data, stat.Uid),
+			fmt.Sprintf(`run it with "sudo -u '#%d'"`, stat.Uid))
+	}
+	return nil
 }
 
 func newRecoverReport(data string, found *server.Recovery, accepted bool) recoverReport {
@@ -264,6 +282,8 @@ func (r *recoverReport) next() string {
 		return "start the node: nothing is missing"
 	case !r.Accepted && r.Tier != "":
 		return "nothing was changed; 'stela tier verify' repairs slices from a backup, and this command with --accept-loss accepts the loss"
+	case !r.Accepted && r.Cluster && !r.TakeOver && !r.WasFenced:
+		return "nothing was changed; add --accept-loss --take-over to replace nodes that may return, or only --accept-loss if they are gone or this is a drill"
 	case !r.Accepted:
 		return "nothing was changed; " + r.acceptCommand() + " accepts the loss"
 	case r.fences():

@@ -2,6 +2,8 @@ package offlinecmd
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +67,7 @@ func TestRecoverSaysWhenToTakeOver(t *testing.T) {
 	for want, report := range map[string]recoverReport{
 		"run this command with --take-over":           {Cluster: true, Accepted: true},
 		"--accept-loss --take-over' accepts the loss": {Cluster: true, TakeOver: true, Superseded: []string{"a"}},
+		"add --accept-loss --take-over to replace":    {Cluster: true},
 		"at its usual address, without --peers":       {Cluster: true, Accepted: true, TakeOver: true, Superseded: []string{"a"}},
 		"this node stops no other":                    {Accepted: true, TakeOver: true},
 		"move this directory away":                    {Cluster: true, Accepted: true, WasFenced: true},
@@ -88,5 +91,21 @@ func TestRecoverNamesTheStalestShard(t *testing.T) {
 		if head := fmt.Sprint(report.tables()[0]); strings.Contains(head, "shard 2 ends 1h0m0s earlier") != want {
 			t.Errorf("with a shard that is %v behind, the report is %s", behind, head)
 		}
+	}
+}
+
+func TestRecoverRunsOnlyAsTheNodesUser(t *testing.T) {
+	data, owner := t.TempDir(), os.Geteuid()
+	if err := checkOwner(data, owner+1); err != nil {
+		t.Errorf("without the node's files: %v", err)
+	}
+	if err := os.WriteFile(filepath.Join(data, "identity"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkOwner(data, owner); err != nil {
+		t.Errorf("as the owner: %v", err)
+	}
+	if err := checkOwner(data, owner+1); err == nil || !strings.Contains(err.Error(), fmt.Sprint("belong to user ", owner)) {
+		t.Errorf("as another user: %v", err)
 	}
 }
