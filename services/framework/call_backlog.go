@@ -124,6 +124,22 @@ func (b *backlog) end(stream string, retry, outage bool, now time.Time) {
 	b.retries[stream] = retryTime{at: now.Add(backoff), backoff: backoff, outage: outage}
 }
 
+// stuck returns the number of calls that have had several attempts without an outcome, and the stream of the oldest.
+func (b *backlog) stuck() (count int, oldest string) {
+	const afterSixAttempts = 32 * minCallBackoff
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for stream, retry := range b.retries {
+		if retry.backoff < afterSixAttempts {
+			continue
+		}
+		if count++; count == 1 || b.since[stream].Before(b.since[oldest]) {
+			oldest = stream
+		}
+	}
+	return count, oldest
+}
+
 // addTo adds the number and the age of the pending calls to a status.
 func (b *backlog) addTo(status *Status, now time.Time) {
 	b.mu.Lock()

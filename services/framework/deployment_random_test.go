@@ -257,6 +257,25 @@ func TestCallsForPastEventsStartDuringTheRollout(t *testing.T) {
 	})
 }
 
+func TestStatusNamesTheOldestStuckCall(t *testing.T) {
+	withDepot(t, func(d *depot) {
+		d.losesResponses.Store(true)
+		d.roll(d.release(tariff{isSilent: true}), false)
+		d.command(0, "a", "open", nil)
+		d.eventually(func() error {
+			var details []string
+			for i := range d.instances {
+				status, err := d.instances[i].Load().ops.Component("parcels").Status(d.t.Context())
+				if err != nil || strings.Contains(status.Detail, `1 calls of charge have no outcome after several attempts, the oldest in stream "a"`) {
+					return err
+				}
+				details = append(details, status.Detail)
+			}
+			return fmt.Errorf("the details are %q", details)
+		})
+	})
+}
+
 func (d *depot) expectStatus(place int, detail string) {
 	d.t.Helper()
 	d.eventually(func() error {

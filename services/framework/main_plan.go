@@ -62,7 +62,7 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 		return errors.New("this release is rejected; change it as the plan says")
 	}
 	if isCodeUnseen {
-		fmt.Fprintln(c.Out, "safe does not cover changes to code: after you change a fold or a condition, raise SetStateVersion")
+		fmt.Fprintln(c.Out, "safe does not cover changes to code: after you change a fold, a condition or a request, raise SetStateVersion")
 	}
 	c.printRollback(program, results)
 	return nil

@@ -124,6 +124,10 @@ func (s *Service) Status(ctx context.Context) Status {
 		if w.breaker.isOpen() {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
+		if count, oldest := w.backlog.stuck(); count > 0 {
+			status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; %d calls of %s have no outcome after several attempts, the oldest in stream %q",
+				status.Detail, count, w.effect.Name, oldest), "; ")
+		}
 	}
 	for _, w := range current.member.workers {
 		w.unversioned.addTo(&status, w.effect.Name)

@@ -182,8 +182,8 @@ func TestPrometheus(t *testing.T) {
 		queries = append(queries, regexp.MustCompile(`(stela|kafka)_\w+`).FindAllString(a.Expression, -1)...)
 	}
 	for _, query := range queries {
-		// These nodes have neither certificates nor a link, so only the docs can vouch for such names.
-		if name := map[string]string{"stela_tls": "configuration", "stela_link": "link"}[regexp.MustCompile(`^stela_[a-z]+`).FindString(query)]; name != "" {
+		// These nodes have no certificates, link or services, so only the docs can vouch for such names.
+		if name := map[string]string{"stela_tls": "configuration", "stela_link": "link", "stela_service": "services"}[regexp.MustCompile(`^stela_[a-z]+`).FindString(query)]; name != "" {
 			page, err := os.ReadFile("../../../docs/reference/" + name + ".md")
 			if must(t, err); !bytes.Contains(page, []byte("`"+query+"`")) {
 				t.Errorf("there is no metric %s", query)

@@ -28,6 +28,7 @@ func Alerts() []Alert {
 	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack|tier-unchecked"`
 	const askHealth = "'stela cluster health' names the most serious problem and the next step."
 	const askLink = "'stela link status' and the log of the link have the cause."
+	const askService = "The service's command 'status' says which, and its log has the cause."
 	const surveyed = "stela_link_status_timestamp_seconds"
 	return []Alert{
 		{
@@ -142,6 +143,18 @@ func Alerts() []Alert {
 			// A record that waits for a retry or is in flight may be old although the workers keep up.
 			"StelaQueueBacklogOld", "max by (job, queue) (stela_queue_oldest_age_seconds > 3600 and stela_queue_backlog_records - stela_queue_in_flight_records > stela_queue_delayed_records)", "10m", false,
 			"The oldest record of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old.", "Check its workers, or adjust this threshold to the queue.",
+		},
+		{
+			"StelaServiceEventsParked", "max by (job, service) (stela_service_parked_events) > 0", "5m", false,
+			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
+		},
+		{
+			"StelaServiceCallsStuck", "max by (job, service) (stela_service_pending_call_seconds) > 600", "1m", false,
+			"A call of service {{ $labels.service }} has had no outcome for {{ $value | humanizeDuration }}.", askService,
+		},
+		{
+			"StelaServiceTimersFailing", "max by (job, service) (stela_service_failing_timers) > 0", "5m", false,
+			"{{ $value }} timers of service {{ $labels.service }} fail.", askService,
 		},
 		{
 			// A topic that is retried changes between these states.
