@@ -35,7 +35,8 @@ func (d *Database) Remove(ctx context.Context, removal Removal) error {
 	file, err := d.config.FS.Create(path, vfs.WriteCategoryUnspecified)
 	if err == nil {
 		table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), sstable.WriterOptions{TableFormat: pebbleFormat.MinTableFormat()})
-		err = errors.Join(d.listRemoved(ctx, &removal, table), table.Close())
+		// Pebble may compact the table as soon as it has it, and would keep the rows for the snapshot of the scan.
+		err = errors.Join(d.listRemoved(ctx, &removal, table), table.Close(), d.retireSnapshot())
 	}
 	if err == nil {
 		err = errors.Join(d.recent.commit(nil, func() error { return d.pebble.Ingest(ctx, []string{path}) }), d.retireSnapshot())
