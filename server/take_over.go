@@ -50,7 +50,8 @@ func (s *Server) confirmTakeOver(superseded []string) error {
 	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string) error {
 		if len(c.Peers) > 1 {
 			s.logger.Warn("this node has taken over with --peers, so the health and erasures wait until those nodes have joined with empty directories; " +
-				"if they stay away, run 'stela cluster remove' for each, and give the machines new numbers when they return")
+				"if they stay away, run 'stela cluster remove' for each, and give the machines new numbers when they return; " +
+				"keep their old directories until you have read the writes that this cluster lacks")
 		}
 		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network}, c.Node, superseded, s.logger}
 		return check.run(context.Background(), former)

@@ -280,7 +280,7 @@ func (r *recoverReport) next() string {
 		return "restore the damaged files from a backup, or start the node: it serves all records but the damaged ones"
 	case complete:
 		return "start the node: nothing is missing"
-	case !r.Accepted && r.Tier != "":
+	case !r.Accepted && r.Tier != "" && (!r.Cluster || len(r.Missing)+len(r.Lost) > 0):
 		return "nothing was changed; 'stela tier verify' repairs slices from a backup, and this command with --accept-loss accepts the loss"
 	case !r.Accepted && r.Cluster && !r.TakeOver && !r.WasFenced:
 		return "nothing was changed; add --accept-loss --take-over to replace nodes that may return, or only --accept-loss if they are gone or this is a drill"

@@ -68,6 +68,8 @@ func TestRecoverSaysWhenToTakeOver(t *testing.T) {
 		"run this command with --take-over":           {Cluster: true, Accepted: true},
 		"--accept-loss --take-over' accepts the loss": {Cluster: true, TakeOver: true, Superseded: []string{"a"}},
 		"add --accept-loss --take-over to replace":    {Cluster: true},
+		"or only --accept-loss if they are gone":      {Cluster: true, Tier: "s3://cold"},
+		"'stela tier verify' repairs slices":          {Cluster: true, Tier: "s3://cold", Missing: []string{"a slice"}},
 		"at its usual address, without --peers":       {Cluster: true, Accepted: true, TakeOver: true, Superseded: []string{"a"}},
 		"this node stops no other":                    {Accepted: true, TakeOver: true},
 		"move this directory away":                    {Cluster: true, Accepted: true, WasFenced: true},

@@ -342,7 +342,7 @@ func ExplainServe(err error) error {
 		return command.WithHint(err, "run 'stela recover --accept-loss' again")
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return command.WithHint(err, "inspect the files with 'stela dump'; nothing was changed")
-	case strings.Contains(err.Error(), "is in use by another process"):
+	case strings.Contains(err.Error(), "is in use by another process") && !errors.Is(err, os.ErrPermission):
 		return command.WithHint(err, "stop the other process or choose another --data")
 	}
 	return err

@@ -1,7 +1,11 @@
 package servecmd
 
 import (
+	"fmt"
 	"io"
+	"os"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
@@ -34,6 +38,16 @@ func TestNoneIsNone(t *testing.T) {
 		config, err := c.config()
 		if err != nil || config.ScrubBytes != want || config.CatchUpBytes != want {
 			t.Errorf("%d became %d and %d, %v", size, config.ScrubBytes, config.CatchUpBytes, err)
+		}
+	}
+}
+
+func TestUnreadableLockIsNotAnotherProcess(t *testing.T) {
+	for cause, want := range map[syscall.Errno]string{syscall.EAGAIN: "stop the other process", syscall.EACCES: "check the owner"} {
+		err := fmt.Errorf("data directory d is in use by another process, or cannot be locked: %w", &os.PathError{Op: "open", Path: "d/LOCK", Err: cause})
+		var report strings.Builder
+		if cli.Report(&report, nil, ExplainServe(err)); !strings.Contains(report.String(), want) {
+			t.Errorf("after %q, the report is %q", cause, &report)
 		}
 	}
 }
