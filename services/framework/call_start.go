@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
@@ -125,7 +124,7 @@ type unversionedCalls struct {
 func (u *unversionedCalls) addTo(status *Status, effect string) {
 	if count := u.count.Load(); count > 0 {
 		status.PendingCalls += count
-		status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; %d calls of %s wait, because %s", status.Detail, count, effect, raiseVersionAdvice), "; ")
+		status.addDetail("%d calls of %s wait, because %s", count, effect, raiseVersionAdvice)
 	}
 }
 

@@ -176,7 +176,7 @@ func (d *division) addTo(status *Status) {
 	status.Held, status.HeldPartitions, status.Replayed = describePartitions(copies.Stored), len(copies.Stored), d.counts.replayed.Load()
 	// An operator waits for this detail to go before removing the next instance, so no other may hide it.
 	if detail := cmp.Or(d.holdings.describe(&copies), *cmp.Or(d.obstacle.Load(), new(""))); !strings.Contains(status.Detail, detail) {
-		status.Detail = strings.TrimPrefix(status.Detail+"; "+detail, "; ")
+		status.addDetail("%s", detail)
 	}
 }
 

@@ -95,10 +95,10 @@ func (c *Entity[S]) SetTopic(name string, partitions int32) {
 	c.topic, c.hasOwnTopic = client.EventStoreTopic(name, partitions), true
 }
 
-// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold or of a
-// condition, and each instance folds its state again at its next start. A change to the type of the state,
-// of Rows or of an event, or a new timer or call, has that effect by itself. Calls keep the keys and
-// outcomes that their events record, and timers that have fired stay so.
+// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold, of a
+// condition or of a call's request, and each instance folds its state again at its next start. A change to
+// the type of the state, of Rows or of an event, or a new timer or call, has that effect by itself. Calls keep
+// the keys and outcomes that their events record, and timers that have fired stay so.
 func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no

@@ -122,11 +122,10 @@ func (s *Service) Status(ctx context.Context) Status {
 	for _, w := range current.member.workers {
 		w.backlog.addTo(&status, s.config.Now())
 		if w.breaker.isOpen() {
-			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
+			status.addDetail("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
 		if count, oldest := w.backlog.stuck(); count > 0 {
-			status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; %d calls of %s have no outcome after several attempts, the oldest in stream %q",
-				status.Detail, count, w.effect.Name, oldest), "; ")
+			status.addDetail("%d calls of %s have no outcome after several attempts, the oldest in stream %q", count, w.effect.Name, oldest)
 		}
 	}
 	for _, w := range current.member.workers {
@@ -134,10 +133,10 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	if failing := current.member.timers.failing.Load(); failing != nil {
 		status.FailingTimers = failing.count
-		status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; timer %s fails and is retried; the service's log says why", status.Detail, failing.name), "; ")
+		status.addDetail("timer %s fails and is retried; the service's log says why", failing.name)
 	}
 	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
-		status.Detail = strings.TrimPrefix(status.Detail+"; "+*warning, "; ")
+		status.addDetail("%s", *warning)
 	}
 	t := current.owner.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
@@ -155,6 +154,10 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	status.LagEvents = lag + status.PendingCalls
 	return status
+}
+
+func (s *Status) addDetail(format string, args ...any) {
+	s.Detail = strings.TrimPrefix(s.Detail+"; "+fmt.Sprintf(format, args...), "; ")
 }
 
 // lagTimeout is shorter than the time that the gateway waits for a status, so that a log without leaders hides no service.

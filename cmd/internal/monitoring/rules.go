@@ -149,12 +149,12 @@ func Alerts() []Alert {
 			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
 		},
 		{
-			"StelaServiceCallsStuck", "max by (job, service) (stela_service_pending_call_seconds) > 600", "1m", false,
-			"A call of service {{ $labels.service }} has had no outcome for {{ $value | humanizeDuration }}.", askService,
+			"StelaServiceCallsStuck", "max by (job, service, instance) (stela_service_pending_call_seconds) > 600", "1m", false,
+			"A call of service {{ $labels.service }} on {{ $labels.instance }} has had no outcome for {{ $value | humanizeDuration }}.", askService,
 		},
 		{
-			"StelaServiceTimersFailing", "max by (job, service) (stela_service_failing_timers) > 0", "5m", false,
-			"{{ $value }} timers of service {{ $labels.service }} fail.", askService,
+			"StelaServiceTimersFailing", "max by (job, service, instance) (stela_service_failing_timers) > 0", "5m", false,
+			"{{ $value }} timers of service {{ $labels.service }} fail on {{ $labels.instance }}.", askService,
 		},
 		{
 			// A topic that is retried changes between these states.
