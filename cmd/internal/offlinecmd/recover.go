@@ -142,7 +142,7 @@ func checkOwner(data string, user int) error {
 	var stat syscall.Stat_t
 	if syscall.Stat(filepath.Join(data, "identity"), &stat) == nil && int(stat.Uid) != user {
 		return command.WithHint(fmt.Errorf("the files in %s belong to user %d, who could not read those that this command writes", data, stat.Uid),
-			fmt.Sprintf(`run it with "sudo -u '#%d'"`, stat.Uid))
+			`run it with "sudo -u '#%d'"`, stat.Uid)
 	}
 	return nil
 }
