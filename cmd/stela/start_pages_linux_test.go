@@ -55,7 +55,8 @@ func TestStartPages(t *testing.T) {
 	}
 	for _, page := range []string{"README.md", "docs/install.md", "docs/event-sourcing.md"} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
-			runPage(t, readPage(t, page), clone, "DEMOFLAGS=--exit", "GOPROXY=off", "GONOSUMDB=*")
+			// Below another make, the page's make would print its directory into the output of `make env`.
+			runPage(t, readPage(t, page), clone, "DEMOFLAGS=--exit", "GOPROXY=off", "GONOSUMDB=*", "MAKELEVEL=", "MAKEFLAGS=")
 		})
 	}
 }
