@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -271,9 +272,10 @@ func (w *writer) rewrite(r *Rewrite, options *meta.TopicOptions) error {
 	return w.Rewrite(w.ctx, r)
 }
 
-// logError logs an error, unless the node is closing, or the next pass or leader will do the work.
+// logError logs an error, unless the node is closing, the topic was deleted, or the next pass or leader will do the work.
 func (c *Compactor) logError(what string, partition record.Partition, err error) {
-	if err != nil && c.ctx.Err() == nil && !isLeftToNextLeader(err) && !errors.Is(err, log.ErrNotFound) && !errors.Is(err, errOutdated) {
+	if err != nil && c.ctx.Err() == nil && !isLeftToNextLeader(err) && !errors.Is(err, log.ErrNotFound) && !errors.Is(err, errOutdated) &&
+		!errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 		c.config.Logger.Error(what, "partition", partition, "error", err)
 	}
 }
