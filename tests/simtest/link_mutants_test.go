@@ -41,7 +41,7 @@ var linkMutants = []mutant{
 		name: "link: a gap ends without a marker", file: "server/broker/placed.go",
 		from:   "it.result.BaseOffset = base\n",
 		to:     "it.result.BaseOffset = base\nif it.batch.IsControl() { defer func() { clear(it.batch[57:61]); it.batch.SetCRC() }() }\n",
-		faults: withShortLink, seeds: 4,
+		faults: withShortLink, seeds: 24,
 	},
 	{
 		name: "link: a closed topic accepts producers", file: "server/broker/placed.go",
