@@ -168,6 +168,8 @@ func (s *story) write(digits string) {
 			r := p.record(string(keys[digit-'0']), "written", fmt.Sprintf(`{"text":"record-%c"}`, digit))
 			if digit == '9' {
 				r.Partition = int32(len(topics[p.name].Partitions) - 1)
+				// An import refuses a key that has changed its partition within one millisecond.
+				r.Timestamp = time.Now().Add(time.Millisecond)
 			}
 			s.check(kafka.ProduceSync(s.t.Context(), r).FirstErr())
 		}
