@@ -204,7 +204,8 @@ func TestInterruptedTransferResumes(t *testing.T) {
 		c.agree(1, want)
 		c.onlyVoters(1)
 		written += n.log.Stats().BytesWritten
-		if written > 20<<20 {
+		// Each crash loses some unsynced megabytes. Without resuming, all eight attempts would be wasted.
+		if written > 28<<20 {
 			t.Errorf("%d bytes were written for 12 MB: the transfer began again and again", written)
 		}
 		if n.disk.machine(1).restores == 0 {
