@@ -429,7 +429,15 @@ func (n *testNode) read(p *Partition, from record.Offset) []string {
 // transferLeadership makes another node the leader of shard 1 and returns that.
 func (c *testCluster) transferLeadership(n *testNode) *testNode {
 	c.t.Helper()
-	if err := n.replication.Group(1).TransferLeadership(context.Background()); err != nil {
+	// A node that has just restarted may be ready before the leader has connected to it again.
+	var err error
+	c.eventually("a connected follower", func() error {
+		if err = n.replication.Group(1).TransferLeadership(context.Background()); errors.Is(err, replication.ErrUnreachable) {
+			return err
+		}
+		return nil
+	})
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	synctest.Wait() // the former leader has noticed
