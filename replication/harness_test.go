@@ -517,7 +517,11 @@ func (c *testCluster) leader(shard record.Shard) *testNode {
 	var found *testNode
 	eventually(c.t, fmt.Sprintf("a leader of shard %d", shard), 30*time.Second, func() error {
 		for _, n := range c.nodes {
-			if n.up && n.node.Group(shard).Leader().Local && n.disk.machine(shard).leading() != 0 {
+			if !n.up {
+				continue
+			}
+			// Raft steps down a moment before the group and its state machine hear of it.
+			if g := n.node.Group(shard); g.Leader().Local && g.Status().Role == RoleLeader && n.disk.machine(shard).leading() != 0 {
 				found = n
 				return nil
 			}
