@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,11 +17,14 @@ import (
 
 func smallWindow(config *Config) { config.SnapshotEntries, config.TrailingEntries = 10, 2 }
 
+// textBytes is the size of the texts that large proposes.
+const textBytes = 100_000
+
 // large proposes texts that are fetched in several batches.
 func (c *testCluster) large(shard record.Shard, name string, count int, want []string) []string {
 	c.t.Helper()
 	for i := range count {
-		text := fmt.Sprintf("%s-%d-%s", name, i, strings.Repeat("x", 100_000))
+		text := fmt.Sprintf("%s-%d-%s", name, i, strings.Repeat("x", textBytes))
 		c.must(shard, text)
 		want = append(want, text)
 	}
@@ -183,29 +185,28 @@ func TestInterruptedTransferResumes(t *testing.T) {
 		n.crash(random, 0)
 		n.wipe()
 		c.pipes.SetLatency(60 * time.Millisecond) // so that the transfer takes several seconds
-		written := int64(0)
-		for restart := range 8 {
+		written, saved := int64(0), uint64(0)
+		// Each crash follows a checkpoint, so it loses only the batches that have arrived since.
+		for range 2 {
 			n.start()
-			// A node greets its peers before it listens, so their first attempt to reconnect fails.
-			for slices.ContainsFunc(c.leader(1).node.Peers(), func(p PeerStatus) bool { return !p.Connected }) {
-				pass(10 * time.Millisecond)
-			}
-			pass(1080 * time.Millisecond) // nine round trips
-			if len(n.disk.machine(1).list()) >= len(want) {
-				t.Logf("complete after restart %d", restart)
-				break
-			}
+			before := saved
+			eventually(t, "a checkpoint", 10*time.Second, func() error {
+				if saved = n.checkpoint(1); saved <= before {
+					return errors.New("no progress")
+				}
+				return nil
+			})
 			written += n.log.Stats().BytesWritten
 			n.crash(random, 50)
 		}
-		if !n.up {
-			n.start()
-		}
+		n.start()
 		c.agree(1, want)
 		c.onlyVoters(1)
-		written += n.log.Stats().BytesWritten
-		// Each crash loses some unsynced megabytes. Without resuming, all eight attempts would be wasted.
-		if written > 28<<20 {
+		last, missing := n.log.Stats().BytesWritten, int64(n.node.Group(1).Status().Last)-int64(saved)
+		if last > missing*textBytes+1<<20 {
+			t.Errorf("%d bytes were written for the %d entries after the last checkpoint", last, missing)
+		}
+		if written += last; written > 20<<20 {
 			t.Errorf("%d bytes were written for 12 MB: the transfer began again and again", written)
 		}
 		if n.disk.machine(1).restores == 0 {
@@ -561,4 +562,17 @@ func TestSnapshotOfferedDuringShutdown(t *testing.T) {
 			t.Error("the shutdown waits for an installation that never started")
 		}
 	})
+}
+
+// checkpoint returns the last entry that an unfinished installation has recorded as fetched.
+func (n *testNode) checkpoint(shard record.Shard) uint64 {
+	in := n.node.Group(shard).currentInstance()
+	if in == nil {
+		return 0
+	}
+	b, err := in.store.stable.backfillState()
+	if err != nil {
+		n.cluster.t.Fatal(err)
+	}
+	return b.through
 }
