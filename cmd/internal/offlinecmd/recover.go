@@ -137,10 +137,11 @@ func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool)
 }
 
 // checkOwner keeps root from leaving files that the node cannot read. The directory itself says nothing about the
-// node's user, because a mounted volume often belongs to another one.
+// node's user, because a mounted volume often belongs to another one. Other users get only as far as
+// the files' permissions allow, such as a pod that shares them through its group.
 func checkOwner(data string, user int) error {
 	var stat syscall.Stat_t
-	if syscall.Stat(filepath.Join(data, "identity"), &stat) == nil && int(stat.Uid) != user {
+	if user == 0 && syscall.Stat(filepath.Join(data, "identity"), &stat) == nil && stat.Uid != 0 {
 		return command.WithHint(fmt.Errorf("the files in %s belong to user %d, who could not read those that this command writes", data, stat.Uid),
 			`run it with "sudo -u '#%d'"`, stat.Uid)
 	}
@@ -256,14 +257,6 @@ func (r *recoverReport) takeOver() string {
 	return ""
 }
 
-// acceptCommand returns the command that does what the report describes.
-func (r *recoverReport) acceptCommand() string {
-	if r.TakeOver {
-		return fmt.Sprintf("'stela recover --data %s --accept-loss --take-over'", r.Data)
-	}
-	return fmt.Sprintf("'stela recover --data %s --accept-loss'", r.Data)
-}
-
 func (r *recoverReport) missing() string {
 	if len(r.Missing) == 0 {
 		return "nothing in this directory"
@@ -275,7 +268,7 @@ func (r *recoverReport) next() string {
 	complete := !r.Accepted && !r.Cluster && !r.WasFenced && !r.fences() && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
 	switch {
 	case complete && len(r.Corrected) > 0:
-		return "nothing was changed; " + r.acceptCommand() + " writes the corrections"
+		return "nothing was changed; this command with --accept-loss writes the corrections"
 	case complete && len(r.Damaged) > 0:
 		return "restore the damaged files from a backup, or start the node: it serves all records but the damaged ones"
 	case complete:
@@ -285,7 +278,7 @@ func (r *recoverReport) next() string {
 	case !r.Accepted && r.Cluster && !r.TakeOver && !r.WasFenced:
 		return "nothing was changed; add --accept-loss --take-over to replace nodes that may return, or only --accept-loss if they are gone or this is a drill"
 	case !r.Accepted:
-		return "nothing was changed; " + r.acceptCommand() + " accepts the loss"
+		return "nothing was changed; this command with --accept-loss accepts the loss"
 	case r.fences():
 		return "start this node with --raft at its usual address, without --peers and --join; then others with empty directories and --join to this one"
 	case r.WasFenced:

@@ -25,7 +25,7 @@ func TestRecoverReportNamesDamage(t *testing.T) {
 func TestRecoverReportOffersCorrections(t *testing.T) {
 	places := []string{"d/log/000000000001.segment at byte 512"}
 	report := newRecoverReport("d", &server.Recovery{Damaged: places, Corrected: places}, false)
-	if !strings.Contains(report.next(), "--accept-loss' writes the corrections") {
+	if !strings.Contains(report.next(), "this command with --accept-loss writes the corrections") {
 		t.Errorf("next: %q", report.next())
 	}
 }
@@ -66,7 +66,7 @@ func TestRecoverSaysWhenToTakeOver(t *testing.T) {
 	uncopied.Uncopied = append(uncopied.Uncopied, 2)
 	for want, report := range map[string]recoverReport{
 		"run this command with --take-over":           {Cluster: true, Accepted: true},
-		"--accept-loss --take-over' accepts the loss": {Cluster: true, TakeOver: true, Superseded: []string{"a"}},
+		"changed; this command with --accept-loss":    {Cluster: true, TakeOver: true, Tier: "s3://cold", Superseded: []string{"a"}},
 		"add --accept-loss --take-over to replace":    {Cluster: true},
 		"or only --accept-loss if they are gone":      {Cluster: true, Tier: "s3://cold"},
 		"'stela tier verify' repairs slices":          {Cluster: true, Tier: "s3://cold", Missing: []string{"a slice"}},
@@ -96,18 +96,27 @@ func TestRecoverNamesTheStalestShard(t *testing.T) {
 	}
 }
 
-func TestRecoverRunsOnlyAsTheNodesUser(t *testing.T) {
+func TestRootDoesNotRecoverTheFilesOfAnotherUser(t *testing.T) {
 	data, owner := t.TempDir(), os.Geteuid()
-	if err := checkOwner(data, owner+1); err != nil {
+	if err := checkOwner(data, 0); err != nil {
 		t.Errorf("without the node's files: %v", err)
 	}
-	if err := os.WriteFile(filepath.Join(data, "identity"), nil, 0o600); err != nil {
+	identity := filepath.Join(data, "identity")
+	if err := os.WriteFile(identity, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkOwner(data, owner); err != nil {
-		t.Errorf("as the owner: %v", err)
+	for _, user := range []int{owner, owner + 1} {
+		if err := checkOwner(data, user); err != nil {
+			t.Errorf("as user %d, with the files of user %d: %v", user, owner, err)
+		}
 	}
-	if err := checkOwner(data, owner+1); err == nil || !strings.Contains(err.Error(), fmt.Sprint("belong to user ", owner)) {
-		t.Errorf("as another user: %v", err)
+	if owner == 0 {
+		owner = 10001
+		if err := os.Chown(identity, owner, -1); err != nil {
+			t.Skipf("this root cannot give a file away: %v", err)
+		}
+	}
+	if err := checkOwner(data, 0); err == nil || !strings.Contains(err.Error(), fmt.Sprint("belong to user ", owner)) {
+		t.Errorf("as root: %v", err)
 	}
 }
