@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"runtime/debug"
 	"strings"
 
@@ -123,6 +124,10 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		t.Add("take-over", fmt.Sprintf("the old nodes stop when they reach this node at the --raft address of their node %d, and keep their data; until then they may take writes", r.Node))
 	} else {
 		t.Add("take-over", "no; if this node replaces a cluster whose nodes may return, restore with --take-over, so that they stop instead of this node")
+	}
+	// A container's node may well run as root, so this is advice and not a refusal.
+	if os.Geteuid() == 0 {
+		t.Add("owner", fmt.Sprintf("root; if the node runs as another user, first run: chown -R USER: %s", shellWord(r.Data)))
 	}
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
