@@ -70,7 +70,7 @@ func newClusterRemove(g *cli.Globals) *cobra.Command {
 	c := &nodeChange{
 		Globals: g, method: http.MethodDelete, isDone: func(n clusterMember) bool { return n.Role == "removed" },
 		outcome: func(m *clusterMembers, node int32) string {
-			text := fmt.Sprintf("Node %d is removed, and exits by itself if it runs. Delete its data.", node)
+			text := fmt.Sprintf("Node %d is removed, and exits by itself if it runs. Delete its data; after a take-over, first read the writes that this cluster lacks.", node)
 			switch len(m.Nodes) {
 			case 1:
 				text += "\nThe last node has the only copy of the data."
