@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -118,12 +119,22 @@ const raiseVersionAdvice = "a fold or a condition has changed without a new vers
 type unversionedCalls struct {
 	streams map[string]bool // used by the worker's goroutine only
 	count   atomic.Int64    // the size of streams, for other goroutines
+	since   atomic.Int64    // when the first of them began to wait, in Unix nanoseconds
+}
+
+// publish makes the current streams visible to addTo.
+func (u *unversionedCalls) publish(now time.Time) {
+	if u.count.Load() == 0 {
+		u.since.Store(now.UnixNano())
+	}
+	u.count.Store(int64(len(u.streams)))
 }
 
 // addTo adds the calls, which the backlog lacks, to a status.
-func (u *unversionedCalls) addTo(status *Status, effect string) {
+func (u *unversionedCalls) addTo(status *Status, effect string, now time.Time) {
 	if count := u.count.Load(); count > 0 {
 		status.PendingCalls += count
+		status.PendingSeconds = max(status.PendingSeconds, now.Sub(time.Unix(0, u.since.Load())).Seconds())
 		status.addDetail("%d calls of %s wait, because %s", count, effect, raiseVersionAdvice)
 	}
 }

@@ -303,6 +303,10 @@ func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
 		d.expectPlan(forgotten, "status 1", "asks for call charge at other events than the log records, so a fold or a condition has changed (8, ", "timer remind", "raise SetStateVersion")
 		d.must(d.deploy(0, d.release(forgotten), false))
 		d.expectStatus(0, "raise SetStateVersion")
+		time.Sleep(10 * time.Second)
+		if status, err := d.instances[0].Load().ops.Component("parcels").Status(d.t.Context()); err != nil || status.PendingSeconds < 10 || status.PendingSeconds > 60 {
+			d.t.Errorf("after ten seconds, the calls have waited for %v s: %v", status.PendingSeconds, err)
+		}
 		for _, stream := range streams[:4] {
 			d.command(1, stream, "step", nil)
 		}

@@ -73,7 +73,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.startCalls(ctx)
 		w.othersCalls.Store(len(w.others) > 0)
-		w.unversioned.count.Store(int64(len(w.unversioned.streams)))
+		w.unversioned.publish(w.now())
 		select {
 		case <-ctx.Done():
 			return

@@ -129,7 +129,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		}
 	}
 	for _, w := range current.member.workers {
-		w.unversioned.addTo(&status, w.effect.Name)
+		w.unversioned.addTo(&status, w.effect.Name, s.config.Now())
 	}
 	if failing := current.member.timers.failing.Load(); failing != nil {
 		status.FailingTimers = failing.count
