@@ -28,7 +28,7 @@ func Alerts() []Alert {
 	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack|tier-unchecked"`
 	const askHealth = "'stela cluster health' names the most serious problem and the next step."
 	const askLink = "'stela link status' and the log of the link have the cause."
-	const askService = "The service's command 'status' says which, and its log has the cause."
+	const askService = "The service's command 'status' says which, and its log has any errors."
 	const surveyed = "stela_link_status_timestamp_seconds"
 	return []Alert{
 		{
@@ -143,6 +143,11 @@ func Alerts() []Alert {
 			// A record that waits for a retry or is in flight may be old although the workers keep up.
 			"StelaQueueBacklogOld", "max by (job, queue) (stela_queue_oldest_age_seconds > 3600 and stela_queue_backlog_records - stela_queue_in_flight_records > stela_queue_delayed_records)", "10m", false,
 			"The oldest record of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old.", "Check its workers, or adjust this threshold to the queue.",
+		},
+		{
+			// The other alerts of an instance end when it does.
+			"StelaServiceDown", "up == 0 and on (job) group by (job) (max_over_time(stela_service_ready[1d]))", "5m", false,
+			"Prometheus cannot scrape the service on {{ $labels.instance }}.", "Start it, or remove it from the scrape config.",
 		},
 		{
 			"StelaServiceEventsParked", "max by (job, service) (stela_service_parked_events) > 0", "5m", false,
