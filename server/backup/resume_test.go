@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/crashdisk"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -98,7 +99,7 @@ func TestRestoreContinuesAfterAPowerFailure(t *testing.T) {
 		disk := vfs.NewCrashableMem()
 		var mu sync.Mutex // guards crashes
 		var crashes []*vfs.MemFS
-		c.check(c.restoreSome(vfs.WithLogging(disk, func(operation string, _ ...any) {
+		c.check(c.restoreSome(vfs.WithLogging(crashdisk.Disk{MemFS: disk}, func(operation string, _ ...any) {
 			if strings.HasPrefix(operation, "sync") {
 				mu.Lock()
 				defer mu.Unlock()
