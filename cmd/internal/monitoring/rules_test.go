@@ -52,9 +52,8 @@ func testSlowAlerts(t *testing.T) {
 			"stela_queue_oldest_age_seconds" + queueOnA: "4000+60x40", "stela_queue_backlog_records" + queueOnA: "5x20 6x20",
 			"stela_queue_in_flight_records" + queueOnA: "2x40", "stela_queue_delayed_records" + queueOnA: "3x40",
 		}, "20m", "32m"},
-		{"StelaServiceDown", series{
-			"up" + a: "1x10 0x10", "stela_service_ready" + a: "1x10 stale", `up{job="other",instance="c"}`: "0x21",
-		}, "14m", "17m"},
+		{"StelaServiceDown", series{"up" + a: "1x10 0x10", "stela_service_ready" + a: "1x10 stale"}, "14m", "17m"},
+		{"StelaServiceDown", series{"up" + a: "0x21", "stela_service_ready" + b: "_x10 1x10"}, "9m", "17m"}, // At first, the job has no service.
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceCallsStuck", series{"stela_service_pending_call_seconds" + a: "0+60x20"}, "10m", "13m"},
 		{"StelaServiceTimersFailing", series{"stela_service_failing_timers" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
