@@ -127,7 +127,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	}
 	// A container's node may well run as root, so this is advice and not a refusal.
 	if os.Geteuid() == 0 {
-		t.Add("owner", fmt.Sprintf("root; if the node runs as another user, first run: chown -R USER: %s", shellWord(r.Data)))
+		t.Add("owner", "root; if the node runs as another user, first run 'chown -R USER:' on the data directory, and on the tier if it is a directory")
 	}
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")

@@ -70,7 +70,8 @@ func newClusterRemove(g *cli.Globals) *cobra.Command {
 	c := &nodeChange{
 		Globals: g, method: http.MethodDelete, isDone: func(n clusterMember) bool { return n.Role == "removed" },
 		outcome: func(m *clusterMembers, node int32) string {
-			text := fmt.Sprintf("Node %d is removed, and exits by itself if it runs. Delete its data; after a take-over, first read the writes that this cluster lacks.", node)
+			text := fmt.Sprintf("Node %d is removed, and exits by itself if it runs.\n"+
+				"Unless a take-over has left writes on it that this cluster lacks, delete its data.", node)
 			switch len(m.Nodes) {
 			case 1:
 				text += "\nThe last node has the only copy of the data."
