@@ -210,7 +210,7 @@ func (r *release) recoverFromOneVolume() {
 	volume, err := r.volume("data-stela-1")
 	check(r.t, err)
 	run(r.t, "kubectl delete pvc data-stela-0 data-stela-2")
-	// A recovery runs only as the files' owner, and the pods' user may not reach this test's programs.
+	// Root may not recover another user's files, and the pods' user may not reach this test's programs.
 	run(r.t, fmt.Sprintf("chown -R 0 %s/node-2; stela recover --data %[1]s/node-2 --accept-loss; chown -R 10001 %[1]s/node-2", volume))
 	r.startInOrder(func() { r.scale(3) }, "stela-1", "stela-0", "stela-2")
 	r.settles(1, 2, 3)

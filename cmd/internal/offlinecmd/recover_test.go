@@ -113,7 +113,10 @@ func TestRootDoesNotRecoverTheFilesOfAnotherUser(t *testing.T) {
 	if owner == 0 {
 		owner = 10001
 		if err := os.Chown(identity, owner, -1); err != nil {
-			t.Skipf("this root cannot give a file away: %v", err)
+			if os.Getenv("CI") == "true" {
+				t.Fatal(err)
+			}
+			t.Skipf("SKIPPED: root cannot change a file's owner here, as in a user namespace with one user: %v", err)
 		}
 	}
 	if err := checkOwner(data, 0); err == nil || !strings.Contains(err.Error(), fmt.Sprint("belong to user ", owner)) {
