@@ -23,7 +23,7 @@ import (
 const module = "github.com/stela-db/stela/"
 
 // apiReleases are the releases whose programs must still compile.
-var apiReleases = []string{"d7b586f", "30eb2e6", "272d959", "a22db31", oldRelease}
+var apiReleases = []string{"d7b586f", "30eb2e6", "272d959", "a22db31", "0cf3816c", oldRelease}
 
 // variadicSince30eb2e6 matches the uses of two functions as values with the type that they had in
 // d7b586f. No function can have the types of both releases, but the calls of both still compile.

@@ -13,7 +13,7 @@ import (
 const oldRelease = testprogram.PreviousRelease
 
 // oldLevel is its newest feature level.
-const oldLevel = 7
+const oldLevel = 8
 
 // folders are the commits whose data directories are in testdata: each release, and each change of the format.
 var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959", "a22db31", "0cf3816c"}
