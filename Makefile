@@ -35,7 +35,7 @@ TAGS   := -tags grpcnotrace,minimal,synctests
 SIM    := $(GO) test $(TAGS) -count=1 -timeout 0 -v
 QUIET  := grep --line-buffered -v '^=== '
 
-# The seed of the property tests in the gate. `make soak` draws new seeds.
+# The seed of the property tests in the gate, and of the comparison with Kafka. `make soak` draws new seeds.
 SEED ?= 1
 
 # `make test` leaves out the tests in tests/slow.txt, the suites for earlier releases and the house
@@ -279,7 +279,7 @@ fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
 
 .PHONY: clients
 clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
-	@cd tests/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites
+	@cd tests/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites -seed $(SEED)
 
 .PHONY: small-disks
 small-disks: setup build ## tier ten times the size of three nodes' disks to SeaweedFS, under kills (needs Linux)

@@ -21,6 +21,9 @@
 // Streams and Connect, also while nodes are killed or restarted, and the moves from a real Kafka with
 // stela link and back with MirrorMaker. It writes docs/reference/compatibility.md.
 //
+// The TestBehaviour tests, also part of `make clients`, give the same ordinary histories to Kafka and to
+// Stela, and compare what clients then see. -seed chooses the histories.
+//
 // STELA_BROKERS=host:port,... runs the tests against an existing
 // cluster.
 package clients
