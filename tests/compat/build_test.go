@@ -16,7 +16,7 @@ const oldRelease = testprogram.PreviousRelease
 const oldLevel = 8
 
 // folders are the commits whose data directories are in testdata: each release, and each change of the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959", "a22db31", "0cf3816c"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959", "a22db31", "0cf3816c", "7eb40cdb"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 

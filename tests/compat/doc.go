@@ -6,7 +6,7 @@
 //
 // testdata has data of all releases that changed its format. To write that of the previous release again:
 //
-//	go test ./tests/compat -run 'TestOldFolder|TestOldCopies|TestOldDividedStates' -remake
+//	go test ./tests/compat -run 'TestOldFolder|TestOldCopies|TestOldDividedStates|TestOldTakeOver|TestOldPendingCalls' -remake
 //
 // testdata/names.txt lists the names. A release adds its own and removes none:
 //

@@ -102,15 +102,21 @@ func upgradeService(t *testing.T, release string) {
 
 func buildAuction(t *testing.T, tree string) string {
 	t.Helper()
+	return buildService(t, "auction", tree)
+}
+
+// buildService compiles a program of testdata with the framework in a source tree.
+func buildService(t *testing.T, name, tree string) string {
+	t.Helper()
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("testdata/auction")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("testdata/"+name)); err != nil {
 		t.Fatal(err)
 	}
-	program := filepath.Join(dir, "auction")
+	program := filepath.Join(dir, name)
 	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-tags=grpcnotrace,minimal", "-o", program, filepath.Join(dir, "main.go"))
 	build.Dir, build.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the auction in %s: %v\n%s", tree, err, out)
+		t.Fatalf("build %s in %s: %v\n%s", name, tree, err, out)
 	}
 	return program
 }

@@ -18,11 +18,11 @@ import (
 // An active controller of 0.5.0 stores any unknown broker config, so the new nodes and the new command must refuse it.
 func TestNewBrokerConfigWaitsForOldNodes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs git and the history; runs in `make ci`")
+		t.Skip("needs git and the history; runs in `make soak`")
 	}
 	n := newNodes(t, 3)
 	n.Flags = append(n.Flags, "--broker-config", "broker.rack=east")
-	n.startAll(testprogram.Previous(t))
+	n.startAll(testprogram.Release(t, "0cf3816c"))
 	n.Stop(3)
 	n.startAll(built)
 

@@ -53,7 +53,7 @@ func (s *site) upgrade() {
 	}
 	s.eventually("the feature level", func(ctx context.Context) error {
 		text, err := testcluster.Get(ctx, s.config.Security, s.config.HTTP[0]+"/v1/cluster")
-		if !regexp.MustCompile(`"featureLevel": *8`).Match(text) {
+		if !regexp.MustCompile(`"featureLevel": *9`).Match(text) {
 			return errors.Join(errors.New("it has not risen"), err)
 		}
 		return nil
