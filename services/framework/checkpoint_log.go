@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"regexp"
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
@@ -12,10 +11,8 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
-var notInTopicName = regexp.MustCompile(`[^a-zA-Z0-9._-]`)
-
 func (d *Definition) checkpointTopic() string {
-	return cmp.Or(d.CheckpointTopic, notInTopicName.ReplaceAllString(d.StoredName(), "-")+"-checkpoints")
+	return cmp.Or(d.CheckpointTopic, checkpoints.TopicOf(d.StoredName()))
 }
 
 // A sharedLog keeps a checkpoints.Log up to date with its topic, and writes to that topic.
@@ -29,20 +26,6 @@ type sharedLog struct {
 	read     *progress.Position // in the topic; set by open
 	denied   atomic.Bool        // the topic cannot be read, or cannot be written
 	added    []reaction         // as declared at the start, even if that could not be written
-}
-
-// readCheckpoints applies a topic to l, and returns the end that it has reached.
-func readCheckpoints(ctx context.Context, source Source, topic string, l *checkpoints.Log) (end client.Offsets, err error) {
-	request := client.ReplayRequest{Visit: func(r client.Record) error { l.Apply(&r); return nil }}
-	if log, online := source.(*client.Client); online {
-		if request.From, err = log.StartOffsets(ctx, topic); err != nil {
-			return nil, err
-		}
-	}
-	if request.To, err = endOffsets(ctx, source, topic); err != nil {
-		return nil, err
-	}
-	return request.To, source.Replay(ctx, request)
 }
 
 // open creates and reads the checkpoint topic. A service whose user may not do that goes
@@ -74,7 +57,7 @@ func (l *sharedLog) load(ctx context.Context) error {
 	}
 	if err == nil {
 		var end client.Offsets
-		end, err = readCheckpoints(ctx, l.client, topic, l.Log)
+		end, err = l.Load(ctx, l.client, topic)
 		l.read = progress.NewPosition(end)
 	}
 	if err == nil {

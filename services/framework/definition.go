@@ -72,7 +72,7 @@ type Definition struct {
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
 	shape      string
 	hasIndexes bool                      // which a release without shapes does not maintain
-	starts     map[reaction]time.Time    // from StartAt; in a session, the result of storedStarts
+	starts     map[reaction]time.Time    // from StartAt; in a session, the result of checkpoints.Log.Starts
 	rules      map[reaction]routing.Rule // of the reactions without a function
 
 	declared      deploy.Description                           // the part of the release's description that no other field has

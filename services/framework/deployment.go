@@ -8,16 +8,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
 // A deployment checks a release once for all components of a program, before any of them creates a
 // topic or changes its directory.
 type deployment struct {
-	survey
-	claimed  atomic.Bool   // one component runs the check for all
-	admitted chan struct{} // closed once the check has passed
+	survey      survey.Survey
+	definitions []Definition  // in the order of the survey's components
+	claimed     atomic.Bool   // one component runs the check for all
+	admitted    chan struct{} // closed once the check has passed
 	// releases has an entry for each component's name. It does not change once admitted is closed.
 	releases map[string]*admission
 }
@@ -25,14 +29,45 @@ type deployment struct {
 // An admission is the release of one component that has passed the check.
 type admission struct {
 	deploy.Component
-	starts   map[reaction]time.Time // see storedStarts
+	starts   map[reaction]time.Time // see checkpoints.Log.Starts
 	recorded chan struct{}          // closed once the log has its declarations
 	siblings []*admission           // whose reactions may be new
 }
 
 func newDeployment(config Config, definitions []Definition, shared bool) *deployment {
-	s := survey{log: config.Client, logger: config.Logger, definitions: definitions, data: config.State, shared: shared}
-	return &deployment{survey: s, admitted: make(chan struct{}), releases: map[string]*admission{}}
+	s := survey.Survey{Log: config.Client, Logger: config.Logger, Components: surveyed(definitions...), Data: config.State, Shared: shared}
+	return &deployment{survey: s, definitions: definitions, admitted: make(chan struct{}), releases: map[string]*admission{}}
+}
+
+// surveyed returns the definitions as the survey sees them.
+func surveyed(definitions ...Definition) (components []survey.Component) {
+	for _, d := range definitions {
+		own, _ := d.decoder(d.Topic)
+		components = append(components, survey.Component{
+			Name: d.Name, Release: d.describe(), CheckpointTopic: d.checkpointTopic(), FoldedTopics: d.foldedTopics(),
+			Writer: own.Writer, IsExternal: d.external != nil, Reactions: d.reactions(), Starts: d.starts, Decoder: d.surveyDecoder,
+			Replay: func(partition survey.Partition, probes []*deploy.Probe) error {
+				return replayPartition(d, partition, probes)
+			},
+		})
+	}
+	return components
+}
+
+// surveyDecoder implements survey.Component.Decoder.
+func (d *Definition) surveyDecoder(topic string) func(client.Record) (survey.Event, bool) {
+	decoder, _ := d.decoder(topic)
+	reader := &Core{definition: *d, decoders: map[string]event.Decoder{topic: decoder}} // Decoding needs no database.
+	return func(r client.Record) (survey.Event, bool) {
+		decoded, err := reader.decode(&r)
+		if decoded.Foreign || isRemoval(&decoded) || isCallStart(&r) {
+			return survey.Event{}, false
+		}
+		if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == d.Topic { // OnForeign leaves the JSON to the fold.
+			_, err = d.eventDecoders[decoded.Type](r.Value)
+		}
+		return survey.Event{Type: decoded.Type, Stream: decoded.Stream, Data: r.Value, IsReadable: err == nil}, true
+	}
 }
 
 // admit sets s.release, unless the release is rejected or ctx ends.
@@ -65,12 +100,12 @@ func (d *deployment) admit(ctx context.Context, name string) (*admission, error)
 
 // check waits for the log, and closes admitted unless the release is rejected.
 func (d *deployment) check(ctx context.Context) error {
-	program, results, err := d.compare(ctx)
-	for ; err != nil; program, results, err = d.compare(ctx) {
+	program, results, err := d.survey.Compare(ctx)
+	for ; err != nil; program, results, err = d.survey.Compare(ctx) {
 		if stopped := sleep(ctx, 4*retryBackoff); stopped != nil {
 			return stopped
 		}
-		d.logger.Warn("the release cannot be checked yet", "error", err)
+		d.survey.Logger.Warn("the release cannot be checked yet", "error", err)
 	}
 	for i, findings := range results {
 		for _, f := range findings {
@@ -84,12 +119,12 @@ func (d *deployment) check(ctx context.Context) error {
 	}
 	var changed []*admission
 	for i, c := range program.Components {
-		r, name := &admission{Component: c, starts: d.starts[i], recorded: make(chan struct{})}, d.definitions[i].Name
+		r, name := &admission{Component: c, starts: d.survey.Components[i].StoredStarts, recorded: make(chan struct{})}, d.definitions[i].Name
 		if d.releases[name] = r; !c.IsDeployed() && len(d.definitions[i].Inputs) > 0 {
 			changed = append(changed, r)
 		}
 		for _, f := range results[i] {
-			d.logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Summary())
+			d.survey.Logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Summary())
 		}
 	}
 	for _, r := range d.releases {

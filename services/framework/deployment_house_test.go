@@ -16,9 +16,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -125,7 +128,7 @@ func (h *house) deploy(place int, a auction, keepDisk bool) (err error) {
 	go func() { // i.stop ends it.
 		defer close(exit)
 		defer config.Client.Close()
-		exit <- newSharedCommandLine("auction", i.components).serveAll(ctx, Host{Config: config})
+		exit <- serveAll(ctx, "auction", i.components, extensions{}, Host{Config: config}, personal.NewKeys(config.Client, personal.DefaultTopic))
 	}()
 	i.stop = func() error { cancel(); return <-exit }
 	h.instances[place].Store(i)
@@ -173,10 +176,19 @@ func (h *house) sell(work func()) {
 }
 
 func (h *house) plan(a auction) string {
+	return h.planOf(sharedProgramOf("auction", a.components(h.charge)), 0)
+}
+
+// planOf returns the output of the subcommand plan, and its exit status as the last line.
+func (h *house) planOf(program cli.Program, sample int) string {
 	var out strings.Builder
-	c := newSharedCommandLine("auction", a.components(h.charge))
-	c.Out, c.Err = &out, &out
-	fmt.Fprintln(&out, "status", c.report(c.printPlan(h.t.Context(), h.log)))
+	s := &survey.Survey{Log: h.log, Logger: slog.New(slog.NewTextHandler(&out, nil)), Components: program.Plan(), IsPlan: true, Sample: sample}
+	status := 0
+	if err := cli.PrintPlan(h.t.Context(), &out, s); err != nil {
+		fmt.Fprintln(&out, err)
+		status = 1
+	}
+	fmt.Fprintln(&out, "status", status)
 	return out.String()
 }
 

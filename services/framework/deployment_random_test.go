@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -351,7 +352,7 @@ func TestCheckReplaysEventsWithoutAJournal(t *testing.T) {
 			d.command(0, stream, "open", nil)
 		}
 		time.Sleep(3 * time.Second)
-		for range maxReplayInMemory/500 + 1 {
+		for range survey.MaxReplayInMemory/500 + 1 {
 			d.command(0, "a", "step", 500)
 		}
 		d.command(0, "b", "step", nil)

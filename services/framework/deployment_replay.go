@@ -2,10 +2,6 @@ package framework
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,11 +9,9 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/state"
 )
-
-// maxReplayInMemory is the length of a partition from which its replay gets a database on disk.
-const maxReplayInMemory = 4096
 
 var (
 	// effectTraces has what a replay has found out, by stream and effect.
@@ -45,14 +39,8 @@ type historyReplay struct {
 	folded  map[string]foldedEffect
 }
 
-// replay adds the facts of one partition to the probes. read passes its records to a function.
-func (n *inspection) replay(partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
-	database, remove, err := n.openScratch(partition.end.Events())
-	if err != nil {
-		return fmt.Errorf("the check needs a directory for the state of one partition: %w", err)
-	}
-	defer func() { err = errors.Join(err, remove()) }()
-	d := n.definition
+// replayPartition implements survey.Component.Replay.
+func replayPartition(d Definition, partition survey.Partition, probes []*deploy.Probe) error {
 	decoder, _ := d.decoder(d.Topic)
 	h := &historyReplay{folded: map[string]foldedEffect{}}
 	for _, p := range probes {
@@ -67,11 +55,11 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 		h.trace(tx, &e)
 		return err
 	}
-	h.core = &Core{definition: d, database: database, foldID: n.foldID, decoders: map[string]event.Decoder{d.Topic: decoder}}
-	if _, err := h.core.dropUnread(n.shared.DroppedEvents(func(string) string { return partition.id })); err != nil {
+	h.core = &Core{definition: d, database: partition.Database, foldID: foldIDOf(partition.Own), decoders: map[string]event.Decoder{d.Topic: decoder}}
+	if _, err := h.core.dropUnread(partition.Dropped); err != nil {
 		return err
 	}
-	err = read(func(r *client.Record) error {
+	err := partition.Read(func(r *client.Record) error {
 		if h.records = append(h.records, *r); len(h.records) < maxFoldRecords {
 			return nil
 		}
@@ -81,24 +69,6 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 		return err
 	}
 	return h.count(probes)
-}
-
-// openScratch returns an empty database for a number of records, and the function that removes it.
-func (s *survey) openScratch(records int64) (_ *state.Database, remove func() error, err error) {
-	if records < maxReplayInMemory {
-		return state.NewScratch(), func() error { return nil }, nil
-	}
-	config := state.Config{FS: s.data.FS, Dir: filepath.Join(s.data.Dir, ".check"), Logger: s.logger}
-	if s.strict || config.Dir == ".check" {
-		config.FS = state.OSFS()
-		if config.Dir, err = os.MkdirTemp("", "stela-plan-"); err != nil {
-			return nil, nil, fmt.Errorf("%w; set TMPDIR", err)
-		}
-	} else if config.FS == nil {
-		config.FS = state.OSFS()
-	}
-	database, err := state.OpenNext(config)
-	return database, func() error { return errors.Join(database.Close(), config.FS.RemoveAll(config.Dir)) }, err
 }
 
 func (h *historyReplay) flush() error {

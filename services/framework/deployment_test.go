@@ -252,15 +252,13 @@ func TestPlan(t *testing.T) {
 				h.t.Errorf("the plan lacks %q for %d events:\n%s", want, h.sold, plan)
 			}
 		}
-		var out strings.Builder
-		sampled := newSharedCommandLine("auction", auction{projects: projectingWith[saleWithFee]}.components(h.charge))
-		sampled.Out, sampled.Err, sampled.sample = &out, &out, 5
-		if err := sampled.printPlan(h.t.Context(), h.log); err != nil || !strings.Contains(out.String(), "(at least ") {
-			h.t.Errorf("the plan of a sample is %s: %v", &out, err)
+		sampled := sharedProgramOf("auction", auction{projects: projectingWith[saleWithFee]}.components(h.charge))
+		if plan := h.planOf(sampled, 5); !strings.HasSuffix(plan, "status 0\n") || !strings.Contains(plan, "(at least ") {
+			h.t.Errorf("the plan of a sample is %s", plan)
 		}
-		app := commandLine{Program: Program{Out: &out, Err: &out}, app: App{Plan: auction{call: "debit"}.components(h.charge)[1].Definition}}
-		if err := app.printPlan(h.t.Context(), h.log); err == nil || !strings.Contains(out.String(), "RenameCall") {
-			h.t.Errorf("the plan of an App is %s: %v", &out, err)
+		app := App{Plan: auction{call: "debit"}.components(h.charge)[1].Definition}
+		if plan := h.planOf(app.program(), 0); !strings.HasSuffix(plan, "status 1\n") || !strings.Contains(plan, "RenameCall") {
+			h.t.Errorf("the plan of an App is %s", plan)
 		}
 		// A lone entity with a new name is recognized only by its declarations.
 		asNew := fmt.Sprintf("up to %d past inputs in topic lots may cause calls", h.sold)

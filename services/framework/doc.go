@@ -1,6 +1,31 @@
-// Package framework runs an event-sourced service. Such a service owns a topic, decides what to append to it when something happens
-// elsewhere, and folds the topic into its private state. What is particular to a service is in a Definition, with three pure
-// functions:
+// Package framework runs event-sourced services. [NewEntity] declares one on plain Go types:
+//
+//   - [Event] says how an event changes the state of its stream. [Upcast] converts one of an old type.
+//   - [Command] decides on a request, and appends events or returns [Refuse].
+//   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
+//     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
+//
+// [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
+// without a server. An entity's state is one row per stream, read and written with each event, so
+// keep it small and put what grows into [Rows]. [Main] and [App] make a service a program.
+//
+// A changed release is checked against the earlier ones and the stored events. It exits if it would
+// repeat an effect or misread events, and names the line that declares the intent, such as
+// [Entity.RenamedFrom] or [Entity.FromNowOn].
+//
+// Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
+// the state. [Decider.Open], calls and the routes of [Main] decrypt them.
+//
+// # Calls and timers from conditions
+//
+// [Call] makes an external call while the state asks for it, and decides on the response. [OnLate] gets a response
+// that the state no longer asks for. [Timer] decides at a time that is a function of the state, and [Timeout] when a
+// state has lasted too long. Events record the keys and outcomes of these calls and timers, and every later fold keeps them.
+//
+// # How a service works
+//
+// A service owns a topic, decides what to append to it when something happens elsewhere, and folds the topic into its
+// private state. An entity's declarations make a [Definition], which a service can also write itself. It has three pure functions:
 //
 //	input topics → Stream → Decide → append to the own topic, expecting a version
 //	                          ↑                                  ↓
@@ -40,30 +65,4 @@
 // timers. They share checkpoints and dropped events through Definition.CheckpointTopic.
 //
 // Core is the same without goroutines, network and clock, for tests and simulations.
-//
-// # Entities and read models
-//
-// Most services need not write a Definition. [NewEntity] makes one from declarations on plain Go
-// types:
-//
-//   - [Event] says how an event changes the state of its stream. [Upcast] converts one of an old type.
-//   - [Command] decides on a request, and appends events or returns [Refuse].
-//   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
-//     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
-//   - [Timer] decides at a time that is a function of the state, and [Timeout] when a state has
-//     lasted too long.
-//   - [Call] makes an external call that the state asks for, and decides on the response. [OnLate]
-//     gets a response that the state no longer asks for.
-//
-// [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
-// without a server. An entity's state is one row per stream, read and written with each event, so
-// keep it small and put what grows into [Rows]. [Main] and [App] make a service a program.
-//
-// Events record the keys and outcomes of their stream's calls and timers, and every later fold keeps them.
-// A changed release is checked against the earlier ones and the stored events. It exits if it would
-// repeat an effect or misread events, and names the line that declares the intent, such as
-// [Entity.RenamedFrom] or [Entity.FromNowOn].
-//
-// Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
-// the state. [Decider.Open], calls and the routes of [Main] decrypt them.
 package framework

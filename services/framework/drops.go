@@ -41,12 +41,25 @@ func loggedDrops(ctx context.Context, source Source, d *Definition) ([]state.Rec
 	topic, log := d.checkpointTopic(), checkpoints.NewLog()
 	ids, err := described.TopicIDs(ctx, append([]string{topic}, d.foldedTopics()...)...)
 	if err == nil && ids[topic] != "" {
-		_, err = readCheckpoints(ctx, source, topic, log)
+		err = readCheckpoints(ctx, source, topic, log)
 	}
 	if client.IsDenied(err) { // The events are parked, until the service applies the drops at its start.
 		err = nil
 	}
 	return log.DroppedEvents(func(topic string) string { return ids[topic] }), err
+}
+
+// readCheckpoints is checkpoints.Log.Load for any source.
+func readCheckpoints(ctx context.Context, source Source, topic string, l *checkpoints.Log) error {
+	if log, online := source.(*client.Client); online {
+		_, err := l.Load(ctx, log, topic)
+		return err
+	}
+	end, err := endOffsets(ctx, source, topic)
+	if err != nil {
+		return err
+	}
+	return source.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error { l.Apply(&r); return nil }})
 }
 
 func (l *sharedLog) eventDrop(p state.RecordPosition) checkpoints.Drop {

@@ -7,13 +7,14 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
 // Names of the extension attributes. The record header is "ce_" and the name.
 const (
 	correlationAttribute = "correlationid"
 	causationAttribute   = "causationid"
-	originAttribute      = "causationorigin" // see state.Cause
+	originAttribute      = survey.OriginAttribute // see state.Cause
 	watermarkAttribute   = "watermarks"
 	traceAttribute       = "traceparent"
 )

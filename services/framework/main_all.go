@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/services/framework/internal/cli"
 	"github.com/stela-db/stela/services/internal/feed"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 )
@@ -22,24 +23,20 @@ import (
 //
 // The arguments may also be the results of Route, PublicRoute and Middleware.
 func MainAll(name string, components ...Component) {
-	runProcess(newSharedCommandLine(name, components))
+	cli.Main(sharedProgramOf(name, components))
 }
 
 // RunAll is Run for the command line of MainAll.
 func (p Program) RunAll(ctx context.Context, name string, components []Component, args []string) int {
-	c := newSharedCommandLine(name, components)
-	c.Program = p
-	return c.report(c.run(ctx, args))
+	return cli.Run(ctx, cli.Process(p), sharedProgramOf(name, components), args)
 }
 
-func newSharedCommandLine(name string, components []Component) *commandLine {
+func sharedProgramOf(name string, components []Component) cli.Program {
 	checkName("program", name, false)
 	components, own := splitExtensions(components)
 	if len(components) == 0 {
 		mistake("program %s has no components", name)
 	}
-	c := &commandLine{components: components, shared: true, extensions: own, definition: Definition{Name: name}}
-	c.app = App{Address: defaultAddress, Data: "./" + name + "-data", Serve: c.serveAll}
 	names, owners := map[string]bool{}, map[string]string{}
 	for _, component := range components {
 		d := component.Definition()
@@ -50,12 +47,13 @@ func newSharedCommandLine(name string, components []Component) *commandLine {
 			mistake("%s and %s both append to topic %s: give each its own", owner, d.Name, d.Topic)
 		}
 		names[name], names[directory], owners[d.Topic] = true, true, d.Name
-		if d.personal.used {
-			c.definition.personal.used = true
-			c.definition.Folds = append(c.definition.Folds, d.foldedTopics()...)
-		}
 	}
-	return c
+	p := describeProgram(name, components, own.routes)
+	p.Shared, p.Data = true, "./"+name+"-data"
+	p.Serve = func(ctx context.Context, host cli.Host) error {
+		return serveAll(ctx, name, components, own, hostOf(host), personal.NewKeys(host.Client, host.KeyTopic))
+	}
+	return p
 }
 
 // work is Run without the listener.
@@ -79,21 +77,20 @@ func prepare(component Component, host Host, keys *personal.Keys) *routes {
 }
 
 // serveAll runs the components and their listener until ctx ends or one of them fails.
-func (c *commandLine) serveAll(ctx context.Context, host Host) error {
-	keys := personal.NewKeys(host.Client, c.keyTopic)
-	host.deployment = newDeployment(host.Config, definitionsOf(c.components), true)
-	router := newRouter(c.definition.Name, host.Config)
+func serveAll(ctx context.Context, name string, components []Component, extensions extensions, host Host, keys *personal.Keys) error {
+	host.deployment = newDeployment(host.Config, definitionsOf(components), true)
+	router := newRouter(name, host.Config)
 	tasks := []func(context.Context) error{
 		func(ctx context.Context) error { return router.web.Run(ctx, host.Address, host.Listen) },
 	}
-	for _, component := range c.components {
+	for _, component := range components {
 		name, own := new(component.Definition()).StoredName(), host
 		own.State.Dir = filepath.Join(host.State.Dir, name)
 		routes := prepare(component, own, keys)
 		router.add(routes)
 		tasks = append(tasks, routes.service.work)
 	}
-	router.mount(host, c.extensions)
+	router.mount(host, extensions)
 
 	ctx, stop := context.WithCancel(feed.Share(ctx))
 	defer stop()

@@ -5,6 +5,9 @@ import (
 	"flag"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
 // An App is a program with the command line of Main that sets up its service itself, because it has
@@ -37,6 +40,16 @@ type Host struct {
 }
 
 // Main runs the program and exits.
-func (a App) Main() {
-	runProcess(&commandLine{app: a, definition: Definition{Name: a.Name}})
+func (a App) Main() { cli.Main(a.program()) }
+
+func (a App) program() cli.Program {
+	p := cli.Program{
+		Name: a.Name, Address: a.Address, Data: a.Data, ServeOnly: a.ServeOnly, Flags: a.Flags,
+		CheckpointTopic: checkpoints.TopicOf(a.Name),
+		Serve:           func(ctx context.Context, host cli.Host) error { return a.Serve(ctx, hostOf(host)) },
+	}
+	if a.Plan != nil {
+		p.Plan = func() []survey.Component { return surveyed(a.Plan()) }
+	}
+	return p
 }

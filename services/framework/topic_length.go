@@ -61,36 +61,5 @@ func (l *sharedLog) checkOwnTopic(end client.Offsets) error {
 // the number of its events. The caller vouches that the backup's point is after the service's last event.
 // It fails if the checkpoints prove otherwise, and changes nothing if the service needs no confirmation.
 func ConfirmRestore(ctx context.Context, log *client.Client, d Definition) (events int64, err error) {
-	shared := checkpoints.NewLog()
-	if _, err := readCheckpoints(ctx, log, d.checkpointTopic(), shared); err != nil {
-		return 0, err
-	}
-	if own, _ := shared.Length(""); own != "" && own != d.Topic {
-		return 0, fmt.Errorf("%s appends to topic %s, not to %s", d.Name, own, d.Topic)
-	}
-	ids, err := log.TopicIDs(ctx, d.Topic)
-	if err != nil {
-		return 0, err
-	}
-	if ids[d.Topic] == "" {
-		return 0, fmt.Errorf("topic %s does not exist: run 'stela topic restore %[1]s --as %[1]s --from BACKUP' first", d.Topic)
-	}
-	end, err := log.EndOffsets(ctx, d.Topic)
-	if err != nil {
-		return 0, err
-	}
-	entry := checkpoints.Entry{Length: &checkpoints.TopicLength{Topic: d.Topic, ID: ids[d.Topic], Events: end.Events()}}
-	if unconfirmed, err := shared.CompareTopic(*entry.Length, d.checkpointTopic()); !unconfirmed {
-		return end.Events(), err
-	}
-	record, err := entry.Record(d.checkpointTopic())
-	if err != nil {
-		return 0, err
-	}
-	producer, err := log.Producer(client.ProducerConfig{})
-	if err != nil {
-		return 0, err
-	}
-	defer producer.Close()
-	return end.Events(), producer.Produce(ctx, record)
+	return checkpoints.ConfirmRestore(ctx, log, d.Name, d.Topic, d.checkpointTopic())
 }

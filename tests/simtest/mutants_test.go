@@ -39,7 +39,7 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedHandovers",
 	},
 	{
-		name: "services: a late response is handled", file: "services/framework/call_response.go",
+		name: "services: a late response is handled", file: "services/framework/condition_response.go",
 		from: "return Refuse(RefusalLate)",
 		to:   "return call.handle(d, row.State, r)",
 		test: "./services/framework/frameworktest TestSimulatedPurses",

@@ -85,7 +85,7 @@ var layers = map[string][]string{
 		"server/admin", "server/console", "server/queue", "server/backup", "server/membership", "server/browse", "server/subscription", "server/tier",
 	},
 	"client":              {},
-	"services":            {"client"},
+	"services":            {"client", "services/framework/internal/cli", "services/framework/internal/survey"},
 	"examples":            {"client", "services"},
 	"bench":               {"client"},
 	"bench/matrix":        {"bench", "services"},
@@ -102,6 +102,15 @@ var layers = map[string][]string{
 	"tests/clients":       {"client", "server"},
 	"tests/testtier":      {"server"},
 	"tests/testcluster":   {"client", "server", "services"},
+
+	"services/framework/internal/survey": {
+		"client", "services/event", "services/state",
+		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/progress",
+	},
+	"services/framework/internal/cli": {
+		"client", "services/state", "services/web", "services/framework/internal/survey",
+		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/external",
+	},
 }
 
 // testOnly are the packages that only tests and other such packages may import.

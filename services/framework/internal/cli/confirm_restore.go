@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"context"
@@ -7,13 +7,14 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
 func (c *commandLine) confirmRestoreFlags(flags *flag.FlagSet) {
 	c.brokerFlags(flags)
 	flags.StringVar(&c.restoredTopic, "topic", "", "the `topic` that was restored")
-	if c.components == nil { // An App defines its service only when it serves.
-		flags.StringVar(&c.definition.CheckpointTopic, "checkpoint-topic", c.definition.checkpointTopic(), "`topic` with the service's checkpoints")
+	if c.program.Components == nil { // An App defines its service only when it serves.
+		flags.StringVar(&c.checkpointTopic, "checkpoint-topic", c.program.CheckpointTopic, "`topic` with the service's checkpoints")
 	}
 }
 
@@ -22,14 +23,13 @@ func (c *commandLine) confirmRestore(ctx context.Context) error {
 	if c.restoredTopic == "" {
 		return usagef("name the restored topic with --topic")
 	}
-	definition := c.definition
-	definition.Topic = c.restoredTopic
-	if c.components != nil {
-		owner := slices.IndexFunc(c.components, func(component Component) bool { return component.Definition().Topic == c.restoredTopic })
+	writer := Component{Name: c.program.Name, Topic: c.restoredTopic, CheckpointTopic: c.checkpointTopic}
+	if c.program.Components != nil {
+		owner := slices.IndexFunc(c.program.Components, func(component Component) bool { return component.Topic == c.restoredTopic })
 		if owner < 0 {
 			return usagef("this program does not append to topic %q, and only a topic's writer confirms its restore", c.restoredTopic)
 		}
-		definition = c.components[owner].Definition()
+		writer = c.program.Components[owner]
 	}
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
@@ -38,9 +38,9 @@ func (c *commandLine) confirmRestore(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	events, err := ConfirmRestore(ctx, log, definition)
+	events, err := checkpoints.ConfirmRestore(ctx, log, writer.Name, writer.Topic, writer.CheckpointTopic)
 	if err == nil {
-		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", definition.Name, definition.Topic, events)
+		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", writer.Name, writer.Topic, events)
 	}
 	return err
 }
@@ -51,7 +51,7 @@ func (c *commandLine) dialBrokers(ctx context.Context) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.definition.Name, Security: security})
+	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.program.Name, Security: security})
 	if err != nil {
 		return nil, usageError{err}
 	}

@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"cmp"
@@ -20,8 +20,6 @@ import (
 	"github.com/stela-db/stela/internal/commandline"
 )
 
-const defaultAddress = "127.0.0.1:8080"
-
 // options are the values of the flags.
 type options struct {
 	address                           string // of the service: --listen or --service
@@ -33,6 +31,7 @@ type options struct {
 
 	keyTopic, person string
 	restoredTopic    string
+	checkpointTopic  string
 	confirmed        bool
 	waitOnly         bool
 	skipStreamCheck  bool
@@ -40,7 +39,7 @@ type options struct {
 
 	component string
 	install   bool
-	choice    ParkedChoice
+	choice    parkedChoice
 }
 
 // A subcommand is one thing that a program can do.
@@ -53,7 +52,7 @@ type subcommand struct {
 // subcommands returns all subcommands. The first one is the default.
 func (c *commandLine) subcommands() []subcommand {
 	drop := "--key 42"
-	if c.shared {
+	if c.program.Shared {
 		drop += " --component " + c.componentNames()[0]
 	}
 	all := []subcommand{
@@ -63,19 +62,19 @@ func (c *commandLine) subcommands() []subcommand {
 		{"parked replay", "Retry the parked events", "", nil, c.calling(c.replayParked)},
 		{"parked drop", "Skip parked events permanently", drop, c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
-		{"confirm-restore", "Confirm that a restored topic has all of the service's events", "--topic " + cmp.Or(c.definition.Topic, "TOPIC"), c.confirmRestoreFlags, c.confirmRestore},
+		{"confirm-restore", "Confirm that a restored topic has all of the service's events", "--topic " + cmp.Or(c.program.Topic, "TOPIC"), c.confirmRestoreFlags, c.confirmRestore},
 	}
-	if c.app.ServeOnly {
+	if c.program.ServeOnly {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
 		return all[:1]
 	}
-	if c.components != nil || c.app.Plan != nil {
+	if c.program.Plan != nil {
 		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092 --sample 1", c.serveFlags, c.plan})
 	}
-	if c.components != nil { // An App names its topics only when it serves.
+	if c.program.Components != nil { // An App names its topics only when it serves.
 		all = append(all, subcommand{"reset", "Delete the program's events and state, to start over on a developer's machine", "--yes", c.resetFlags, c.reset})
 	}
-	if c.definition.personal.used {
+	if c.program.hasPersonalData() {
 		all = append(all, subcommand{"forget", "Erase a person's key, which makes their personal data unreadable for good", "--person 42", c.forgetFlags, c.forget})
 	}
 	return all
@@ -83,10 +82,8 @@ func (c *commandLine) subcommands() []subcommand {
 
 // run parses a command line and runs its subcommand.
 func (c *commandLine) run(ctx context.Context, args []string) error {
-	for _, component := range c.components {
-		if err := new(component.Definition()).Validate(); err != nil {
-			return err
-		}
+	if c.program.Invalid != nil {
+		return c.program.Invalid
 	}
 	words := 0
 	for words < len(args) && !strings.HasPrefix(args[words], "-") {
@@ -106,7 +103,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if c.address = c.app.Address; index > 0 && !slices.Contains([]string{"plan", "forget", "confirm-restore", "reset"}, chosen.name) {
+	if c.address = c.program.Address; index > 0 && !slices.Contains([]string{"plan", "forget", "confirm-restore", "reset"}, chosen.name) {
 		c.instanceFlags(flags)
 	}
 	if chosen.flags != nil {
@@ -114,8 +111,8 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	}
 	var check func() error
 	if index == 0 || chosen.name == "plan" { // A pipeline gives both the same flags.
-		if c.app.Flags != nil {
-			check = c.app.Flags(flags)
+		if c.program.Flags != nil {
+			check = c.program.Flags(flags)
 		}
 		c.yieldingFlags(flags)
 	}
@@ -157,18 +154,18 @@ func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
 }
 
 func (c *commandLine) instanceFlags(flags *flag.FlagSet) {
-	flags.StringVar(&c.address, "service", c.app.Address, "`address` of the running instance")
-	if c.shared {
+	flags.StringVar(&c.address, "service", c.program.Address, "`address` of the running instance")
+	if c.program.Shared {
 		flags.StringVar(&c.component, "component", "", "only the component with this `name`: "+strings.Join(c.componentNames(), ", "))
 	}
 }
 
 func (c *commandLine) serveFlags(flags *flag.FlagSet) {
-	flags.StringVar(&c.address, "listen", c.app.Address, "`address` of the service's HTTP API")
+	flags.StringVar(&c.address, "listen", c.program.Address, "`address` of the service's HTTP API")
 	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
 	c.logFlags(flags)
-	if c.app.Data != "" {
-		flags.StringVar(&c.data, "data", c.app.Data, "`directory` with this instance's database")
+	if c.program.Data != "" {
+		flags.StringVar(&c.data, "data", c.program.Data, "`directory` with this instance's database")
 	}
 	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
 	flags.BoolVar(&c.skipStreamCheck, "skip-stream-check", false, "start although an upgrade seems to change the streams of inputs")
@@ -204,7 +201,7 @@ func (c *commandLine) brokerFlags(flags *flag.FlagSet) {
 
 func (c *commandLine) logFlags(flags *flag.FlagSet) {
 	flags.StringVar(&c.http, "http", client.DefaultHTTP, "HTTP `addresses` of the log's nodes, comma separated")
-	if c.definition.personal.used {
+	if c.program.hasPersonalData() {
 		flags.StringVar(&c.keyTopic, "key-topic", personal.DefaultTopic, "`topic` with the keys of personal data")
 	}
 }
@@ -244,15 +241,10 @@ func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error 
 	for _, s := range subcommands {
 		fmt.Fprintf(w, "  %s\t%s\n", s.name, s.summary)
 	}
-	if len(subcommands) > 1 && c.components != nil {
+	if len(subcommands) > 1 && c.program.Components != nil {
 		fmt.Fprintf(w, "\nRoutes (a POST takes JSON and needs the header Idempotency-Key):\n")
-		for _, component := range c.components {
-			for _, r := range newRoutes(component, component.Definition()).all() {
-				fmt.Fprintf(w, "  %s %s\n", r.method, r.path)
-			}
-		}
-		for _, e := range c.extensions.routes {
-			fmt.Fprintf(w, "  %s\n", e.route())
+		for _, route := range c.program.Routes() {
+			fmt.Fprintf(w, "  %s\n", route)
 		}
 	}
 	fmt.Fprintf(w, "\nExamples:\n")
@@ -277,7 +269,7 @@ func (c *commandLine) variable(suffix string) string {
 			return unicode.ToUpper(r)
 		}
 		return '_'
-	}, c.definition.Name) + "_" + suffix
+	}, c.program.Name) + "_" + suffix
 }
 
 // security reads what the login flags name. No flag takes a secret, because process listings show

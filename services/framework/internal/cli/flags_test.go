@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"context"
@@ -13,11 +13,12 @@ import (
 )
 
 // runStopped runs an App that has been told to stop, so that it returns instead of waiting for the log.
-func runStopped(t *testing.T, app App, args ...string) (c *commandLine, log string) {
+func runStopped(t *testing.T, program Program, args ...string) (c *commandLine, log string) {
 	t.Helper()
 	var out strings.Builder
-	c = &commandLine{app: app, definition: Definition{Name: "jars"}}
-	c.Program = Program{Name: "jars", Out: &out, Err: &out, Getenv: func(string) string { return "" }}
+	program.Name = "jars"
+	c = &commandLine{program: program}
+	c.Process = Process{Name: "jars", Out: &out, Err: &out, Getenv: func(string) string { return "" }}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := c.run(ctx, append(args, "--listen", "127.0.0.1:0", "--http", testport.Address(t))); err != nil {
@@ -34,7 +35,7 @@ func TestShortBrokersFlagAndJSONLog(t *testing.T) {
 	if err := os.Chmod(exposed, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	c, log := runStopped(t, App{}, "-b", closed, "--log-format", "json", "--user", "ann", "--password-file", exposed)
+	c, log := runStopped(t, Program{}, "-b", closed, "--log-format", "json", "--user", "ann", "--password-file", exposed)
 	if c.brokers != closed {
 		t.Errorf("the brokers are %q, want %q", c.brokers, closed)
 	}
@@ -51,7 +52,7 @@ func TestShortBrokersFlagAndJSONLog(t *testing.T) {
 func TestAppKeepsItsOwnFlags(t *testing.T) {
 	var beans, format string
 	closed := testport.Address(t)
-	c, _ := runStopped(t, App{Flags: func(flags *flag.FlagSet) func() error {
+	c, _ := runStopped(t, Program{Flags: func(flags *flag.FlagSet) func() error {
 		flags.StringVar(&beans, "b", "", "")
 		flags.StringVar(&format, "log-format", "", "")
 		return nil

@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func (c *commandLine) forget(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	log, err := client.New(client.Config{HTTP: splitList(c.http), ClientID: c.definition.Name, Security: security})
+	log, err := client.New(client.Config{HTTP: splitList(c.http), ClientID: c.program.Name, Security: security})
 	if err != nil {
 		return usageError{err}
 	}

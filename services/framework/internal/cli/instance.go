@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"cmp"
@@ -14,24 +14,21 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
-const (
-	statusTimeout = 15 * time.Second
-	rebuildPoll   = 50 * time.Millisecond
-)
+const statusTimeout = 15 * time.Second
 
 // An operation is a subcommand that calls a running instance, whose status it is given.
-type operation func(ctx context.Context, service *Client, status Status) error
+type operation func(ctx context.Context, service instance, status serviceStatus) error
 
 // calling returns a function that runs an operation on the chosen components. If there are several,
 // the output of each follows its name.
 func (c *commandLine) calling(run operation) func(context.Context) error {
 	return func(ctx context.Context) error {
-		return c.callEach(ctx, func(ctx context.Context, service *Client, status Status) error {
+		return c.callEach(ctx, func(ctx context.Context, service instance, status serviceStatus) error {
 			if c.callsSeveral() {
 				fmt.Fprintf(c.Out, "%s:\n", status.Service)
 			}
 			if status.Held != "" { // The operation itself reports an instance that does not respond.
-				if report, _ := service.Parked(ctx, 0); report.Held != "" {
+				if report, _ := service.parked(ctx, 0); report.Held != "" {
 					fmt.Fprintf(c.Out, "this instance holds only some partitions (%s); ask the others with --service\n", report.Held)
 				}
 			}
@@ -40,11 +37,11 @@ func (c *commandLine) calling(run operation) func(context.Context) error {
 	}
 }
 
-func (c *commandLine) callsSeveral() bool { return c.shared && c.component == "" }
+func (c *commandLine) callsSeveral() bool { return c.program.Shared && c.component == "" }
 
 func (c *commandLine) componentNames() (names []string) {
-	for _, component := range c.components {
-		names = append(names, component.Definition().Name)
+	for _, component := range c.program.Components {
+		names = append(names, component.Name)
 	}
 	return names
 }
@@ -56,19 +53,19 @@ func (c *commandLine) callEach(ctx context.Context, run operation) (failed error
 	if err != nil {
 		return err
 	}
-	instance := NewClient(c.address, nil, security)
-	defer instance.web.Close()
-	names, err := c.chooseComponents(ctx, instance)
+	connection := web.NewClient(c.address, nil, security)
+	defer connection.Close()
+	names, err := c.chooseComponents(ctx, instance{web: connection})
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		service := instance.Component(name)
+		service := instance{web: connection, component: name}
 		status, err := c.identify(ctx, service, name)
 		if err != nil {
 			return errors.Join(failed, err)
 		}
-		if err = run(ctx, service, status.Status); err != nil && c.shared {
+		if err = run(ctx, service, status); err != nil && c.program.Shared {
 			err = fmt.Errorf("%s: %w", name, err)
 		}
 		failed = errors.Join(failed, err)
@@ -78,11 +75,11 @@ func (c *commandLine) callEach(ctx context.Context, run operation) (failed error
 
 // chooseComponents asks the instance for its components, which may differ from this program's own
 // because of another version or environment.
-func (c *commandLine) chooseComponents(ctx context.Context, instance *Client) (names []string, err error) {
-	if !c.shared {
-		return []string{c.definition.Name}, nil
+func (c *commandLine) chooseComponents(ctx context.Context, whole instance) (names []string, err error) {
+	if !c.program.Shared {
+		return []string{c.program.Name}, nil
 	}
-	program, err := c.identify(ctx, instance, c.definition.Name)
+	program, err := c.identify(ctx, whole, c.program.Name)
 	for _, component := range program.Components {
 		names = append(names, component.Service)
 	}
@@ -98,18 +95,12 @@ func (c *commandLine) chooseComponents(ctx context.Context, instance *Client) (n
 	return []string{c.component}, nil
 }
 
-// A programStatus is the status of a service, or the name and the components of a program with MainAll.
-type programStatus struct {
-	Status
-	Components []Status `json:"components"`
-}
-
 // identify returns the status of a service and checks its name, so that a wrong port does not
 // change another service.
-func (c *commandLine) identify(ctx context.Context, service *Client, name string) (status programStatus, err error) {
+func (c *commandLine) identify(ctx context.Context, service instance, name string) (status serviceStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, err = service.web.Do(ctx, web.Call{Path: "/ops/status", Into: &status})
+	err = service.get(ctx, "/ops/status", &status)
 	problem, responded := errors.AsType[*web.Problem](err)
 	switch {
 	case responded && problem.Status == http.StatusUnauthorized:
@@ -126,7 +117,7 @@ func (c *commandLine) identify(ctx context.Context, service *Client, name string
 func (c *commandLine) status(ctx context.Context) error {
 	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
 	header := "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tCALLS\tPARTITIONS\tDETAIL\n"
-	err := c.callEach(ctx, func(_ context.Context, _ *Client, s Status) error {
+	err := c.callEach(ctx, func(_ context.Context, _ instance, s serviceStatus) error {
 		lag := fmt.Sprint(s.LagEvents)
 		if s.LagEvents < 0 {
 			lag = "?"
@@ -139,8 +130,8 @@ func (c *commandLine) status(ctx context.Context) error {
 	return errors.Join(err, w.Flush())
 }
 
-func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status) error {
-	report, err := service.Parked(ctx, MaxParkedShown)
+func (c *commandLine) listParked(ctx context.Context, service instance, _ serviceStatus) error {
+	report, err := service.parked(ctx, MaxParkedShown)
 	if err != nil {
 		return err
 	}
@@ -156,8 +147,9 @@ func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status)
 	return w.Flush()
 }
 
-func (c *commandLine) replayParked(ctx context.Context, service *Client, _ Status) error {
-	change, err := service.ReplayParked(ctx)
+func (c *commandLine) replayParked(ctx context.Context, service instance, _ serviceStatus) error {
+	var change parkedChange
+	err := service.post(ctx, "/ops/parked/replay", nil, &change)
 	if err == nil {
 		fmt.Fprintf(c.Out, "%d replayed, %d left\n", change.Changed, change.Left)
 	}
@@ -171,8 +163,9 @@ func (c *commandLine) dropParked(ctx context.Context) error {
 	if c.callsSeveral() {
 		return usagef("a drop is permanent, so name one of %s with --component", strings.Join(c.componentNames(), ", "))
 	}
-	return c.calling(func(ctx context.Context, service *Client, _ Status) error {
-		change, err := service.DropParked(ctx, c.choice)
+	return c.calling(func(ctx context.Context, service instance, _ serviceStatus) error {
+		var change parkedChange
+		err := service.post(ctx, "/ops/parked/drop", c.choice, &change)
 		if err == nil {
 			fmt.Fprintf(c.Out, "%d dropped, %d left\n", change.Changed, change.Left)
 		}
@@ -180,30 +173,24 @@ func (c *commandLine) dropParked(ctx context.Context) error {
 	})(ctx)
 }
 
-func (c *commandLine) rebuild(ctx context.Context, service *Client, _ Status) error {
-	err := service.StartRebuild(ctx, c.install)
-	report := RebuildReport{State: RebuildRunning}
-	for err == nil && report.State == RebuildRunning {
-		if err = sleep(ctx, rebuildPoll); err == nil {
-			report, err = service.Rebuild(ctx)
-		}
-	}
+func (c *commandLine) rebuild(ctx context.Context, service instance, _ serviceStatus) error {
+	report, err := service.rebuild(ctx, c.install)
 	switch {
 	case err != nil:
 		return fmt.Errorf("rebuild: %w", err)
-	case report.State == RebuildMismatch && report.Error != "":
+	case report.State == "mismatch" && report.Error != "":
 		return errors.New(report.Error)
-	case report.State == RebuildMismatch:
+	case report.State == "mismatch":
 		where := ""
 		if report.FirstDifference != nil {
 			where = fmt.Sprintf(" at %q", report.FirstDifference.Key)
 		}
 		return fmt.Errorf("the rebuilt state differs from the live one%s; if a fold or a condition has changed, raise SetStateVersion; if events were erased, stop the instance, delete its --data directory and start it again", where)
-	case report.State == RebuildSwitched:
+	case report.State == "switched":
 		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state, and now in use\n", report.Events)
-	case report.State == RebuildVerified:
+	case report.State == "verified":
 		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state\n", report.Events)
-	case report.State == RebuildFailed:
+	case report.State == "failed":
 		return fmt.Errorf("rebuild: %s", report.Error)
 	default:
 		return errors.New("the instance restarted during the rebuild; run the command again")

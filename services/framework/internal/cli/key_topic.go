@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"context"
@@ -17,13 +17,13 @@ const keyTopicSample = 1000
 // in that topic would miss what this instance encrypts. One matching value is enough, so that a
 // stray value cannot keep the correct instances from starting.
 func (c *commandLine) checkKeyTopic(ctx context.Context, log *client.Client, logger *slog.Logger) error {
-	if !c.definition.personal.used {
+	if !c.program.hasPersonalData() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
 	var used []string
-	for _, topic := range c.definition.foldedTopics() {
+	for _, topic := range c.program.PersonalTopics {
 		page, _, err := log.ReadEvents(ctx, topic, client.EventsRequest{Backward: true, Limit: keyTopicSample})
 		if err != nil && !client.IsUnknownTopic(err) {
 			logger.Warn("cannot compare --key-topic with the stored events", "topic", topic, "error", err)

@@ -1,16 +1,18 @@
-package framework
+package cli
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
 // plan runs the check of a start, and writes nothing to the log.
@@ -22,19 +24,16 @@ func (c *commandLine) plan(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	return c.printPlan(ctx, log)
-}
-
-func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 	logger, err := commandline.NewLogger(c.Err, c.logLevel.String(), cmp.Or(c.logFormat, "text"))
 	if err != nil {
 		return usageError{err}
 	}
-	s := survey{log: log, logger: logger, definitions: definitionsOf(c.components), strict: true, sample: int(c.sample)}
-	if c.app.Plan != nil {
-		s.definitions = []Definition{c.app.Plan()}
-	}
-	program, results, err := s.compare(ctx)
+	return PrintPlan(ctx, c.Out, &survey.Survey{Log: log, Logger: logger, Components: c.program.Plan(), IsPlan: true, Sample: int(c.sample)})
+}
+
+// PrintPlan runs a survey and prints its findings. It fails if the release is rejected.
+func PrintPlan(ctx context.Context, out io.Writer, s *survey.Survey) error {
+	program, results, err := s.Compare(ctx)
 	if client.IsDenied(err) {
 		return fmt.Errorf("%w; log in as a user with Read on the service's topics, checkpoints and inputs", err)
 	} else if err != nil {
@@ -43,28 +42,28 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 	worst, isCodeUnseen := deploy.Safe, false
 	for i, findings := range results {
 		worst, isCodeUnseen = max(worst, findings.Verdict()), isCodeUnseen || findings.Verdict() == deploy.Safe
-		fmt.Fprintf(c.Out, "%s: %s\n", program.Components[i].Release.Label(), findings.Verdict())
-		if s.definitions[i].external != nil {
-			fmt.Fprintln(c.Out, "  its tables in PostgreSQL are compared only at the start")
+		fmt.Fprintf(out, "%s: %s\n", program.Components[i].Release.Label(), findings.Verdict())
+		if s.Components[i].IsExternal {
+			fmt.Fprintln(out, "  its tables in PostgreSQL are compared only at the start")
 		}
 		for _, f := range findings {
 			if f.Verdict == deploy.Rejected {
-				fmt.Fprintf(c.Out, "  %s:\n    %s\n", f.Summary(), f.Remedy)
+				fmt.Fprintf(out, "  %s:\n    %s\n", f.Summary(), f.Remedy)
 			} else if findings.Verdict() != deploy.Rejected {
-				fmt.Fprintf(c.Out, "  %s\n", f.Summary())
+				fmt.Fprintf(out, "  %s\n", f.Summary())
 			}
 		}
 	}
-	if s.sample > 0 {
-		fmt.Fprintln(c.Out, "this plan has read only a sample, so the start may find more")
+	if s.Sample > 0 {
+		fmt.Fprintln(out, "this plan has read only a sample, so the start may find more")
 	}
 	if worst == deploy.Rejected {
 		return errors.New("this release is rejected; change it as the plan says")
 	}
 	if isCodeUnseen {
-		fmt.Fprintln(c.Out, "safe does not cover changes to code: after you change a fold, a condition or a request, raise SetStateVersion")
+		fmt.Fprintln(out, "safe does not cover changes to code: after you change a fold, a condition or a request, raise SetStateVersion")
 	}
-	c.printRollback(program, results)
+	printRollback(out, program, results)
 	return nil
 }
 
@@ -80,7 +79,7 @@ func rollbackLimit(f deploy.Finding) string {
 	}
 }
 
-func (c *commandLine) printRollback(program deploy.Program, planned []deploy.Findings) {
+func printRollback(out io.Writer, program deploy.Program, planned []deploy.Findings) {
 	var isRejected bool
 	var reasons strings.Builder
 	results, hasPast := deploy.Rollback(program)
@@ -107,12 +106,12 @@ func (c *commandLine) printRollback(program deploy.Program, planned []deploy.Fin
 	}
 	switch {
 	case !hasPast:
-		fmt.Fprintln(c.Out, "rollback: there is no previous release")
+		fmt.Fprintln(out, "rollback: there is no previous release")
 	case isRejected:
-		fmt.Fprint(c.Out, label, ": rejected\n", &reasons)
+		fmt.Fprint(out, label, ": rejected\n", &reasons)
 	case reasons.Len() > 0:
-		fmt.Fprint(c.Out, label, ": limited\n", &reasons)
+		fmt.Fprint(out, label, ": limited\n", &reasons)
 	default:
-		fmt.Fprint(c.Out, label, ": works\n")
+		fmt.Fprint(out, label, ": works\n")
 	}
 }

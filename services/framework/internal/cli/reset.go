@@ -1,4 +1,4 @@
-package framework
+package cli
 
 import (
 	"context"
@@ -18,8 +18,8 @@ import (
 func (c *commandLine) resetFlags(flags *flag.FlagSet) {
 	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log on this machine, comma separated")
 	flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
-	if c.app.Data != "" {
-		flags.StringVar(&c.data, "data", c.app.Data, "`directory` with the instance's database")
+	if c.program.Data != "" {
+		flags.StringVar(&c.data, "data", c.program.Data, "`directory` with the instance's database")
 	}
 	flags.BoolVar(&c.confirmed, "yes", false, "delete what the command otherwise only lists")
 }
@@ -50,16 +50,15 @@ func (c *commandLine) reset(ctx context.Context) error {
 	}
 	defer log.Close()
 	var topics []string
-	for _, component := range c.components {
-		d := component.Definition()
-		if topics = append(topics, d.checkpointTopic()); d.Topic != "" {
-			topics = append(topics, d.routesTopic(), d.Topic)
+	for _, d := range c.program.Components {
+		if topics = append(topics, d.CheckpointTopic); d.Topic != "" {
+			topics = append(topics, d.RoutesTopic, d.Topic)
 			if err := checkStopped(ctx, log, &d); err != nil {
 				return err
 			}
 		}
-		if d.external != nil {
-			store, err := d.external.open(ctx, external.Options{Scratch: true, Local: true, Logger: slog.New(slog.DiscardHandler)})
+		if d.OpenExternal != nil {
+			store, err := d.OpenExternal(ctx, external.Options{Scratch: true, Local: true, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				return fmt.Errorf("%s: %w", d.Name, err)
 			}
@@ -79,8 +78,8 @@ func (c *commandLine) reset(ctx context.Context) error {
 
 // checkStopped finds the instances with other directories, including those of a production cluster
 // that a tunnel has given a loopback address. A service may run without the permission for its group.
-func checkStopped(ctx context.Context, log *client.Client, d *Definition) error {
-	members, err := log.CountMembers(ctx, d.group())
+func checkStopped(ctx context.Context, log *client.Client, d *Component) error {
+	members, err := log.CountMembers(ctx, d.Group)
 	if members > 0 {
 		return fmt.Errorf("%s is running on this log; stop all instances first, and wait 10 seconds if you have killed one", d.Name)
 	}
@@ -93,7 +92,7 @@ func checkStopped(ctx context.Context, log *client.Client, d *Definition) error 
 // stateDeletions covers the directories of all components, including those that the program no longer has.
 func (c *commandLine) stateDeletions() (deletions []deletion, err error) {
 	dirs := []string{c.data}
-	if c.shared {
+	if c.program.Shared {
 		entries, err := os.ReadDir(c.data)
 		if err != nil && !os.IsNotExist(err) {
 			return nil, err

@@ -1,11 +1,10 @@
-package framework
+package cli
 
 import (
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/client/tracing"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/commandline"
@@ -24,7 +22,6 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/timerslack"
-	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -34,65 +31,29 @@ const (
 	pingInterval = 250 * time.Millisecond
 )
 
-// Main runs a component as a program and exits. Without a subcommand, the program creates the
-// component's topics and serves it until SIGINT or SIGTERM:
-//
-//	GET  /NAME/{id}          the state of a stream
-//	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
-//
-// The subcommands status, parked and rebuild call a running instance, and plan, confirm-restore and reset call the log.
-// A component with personal fields also has forget. --help describes them.
-func Main(component Component) { runProcess(newCommandLine(component)) }
-
-func runProcess(c *commandLine) {
+// Main runs a program with the arguments, output and signals of the process, and exits.
+func Main(program Program) {
 	timerslack.Raise()
 	signal.Ignore(syscall.SIGHUP) // systemd would take it for a clean exit, and certificates reload by themselves.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
-	c.Program = Program{Name: filepath.Base(os.Args[0]), Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}
-	status := c.report(c.run(ctx, os.Args[1:]))
+	status := Run(ctx, Process{Name: filepath.Base(os.Args[0]), Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}, program, os.Args[1:])
 	stop()
 	os.Exit(status)
 }
 
-// A Program is the surroundings of a component's command line. Main uses those of the process, and
-// a test can supply its own. All fields are required.
-type Program struct {
-	// Name is the program's name in help texts and errors.
-	Name     string
-	Out, Err io.Writer
-	Getenv   func(string) string
-}
-
-// Run executes one command line, given without the program's name. It returns the exit status: 0,
-// 1 after a failure or 2 after wrong usage. A service stops when ctx ends.
-func (p Program) Run(ctx context.Context, component Component, args []string) int {
-	c := newCommandLine(component)
-	c.Program = p
+// Run executes one command line, given without the program's name, and returns the exit status.
+func Run(ctx context.Context, process Process, program Program, args []string) int {
+	c := &commandLine{Process: process, program: program}
 	return c.report(c.run(ctx, args))
 }
 
 // A commandLine is one run of a program.
 type commandLine struct {
-	Program
+	Process
 	options
-	app        App
-	components []Component // nil for an App
-	shared     bool        // the program runs MainAll
-	extensions extensions  // of MainAll
-	// definition is that of Main's component. Otherwise it has only the program's name, and says which
-	// folded topics may have personal data.
-	definition Definition
-	jsonLog    *slog.Logger // takes the warnings if the log is JSON, which a line of text would break; else nil
-}
-
-func newCommandLine(component Component) *commandLine {
-	c := &commandLine{components: []Component{component}, definition: component.Definition()}
-	c.app = App{Address: defaultAddress, Data: "./" + c.definition.StoredName() + "-data", Serve: c.serveComponent}
-	if c.definition.external != nil {
-		c.app.Data = ""
-	}
-	return c
+	program Program
+	jsonLog *slog.Logger // takes the warnings if the log is JSON, which a line of text would break; else nil
 }
 
 // A usageError is a mistake in the command line.
@@ -134,7 +95,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	provider, stopTracing, err := tracing.FromEnv(ctx, c.definition.Name, logger)
+	provider, stopTracing, err := tracing.FromEnv(ctx, c.program.Name, logger)
 	if err != nil { // Platforms set these variables for all programs, so they must not stop one.
 		logger.Warn("tracing is off", "error", err)
 	}
@@ -142,7 +103,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 	hosts := splitList(c.allowedHosts)
 	cluster := client.Config{
 		Brokers: splitList(c.brokers), HTTP: splitList(c.http), SameCluster: true,
-		ClientID: c.definition.Name, Security: security, Logger: logger, TracerProvider: provider,
+		ClientID: c.program.Name, Security: security, Logger: logger, TracerProvider: provider,
 	}
 	if err := errors.Join(cluster.Validate(), httpserver.CheckAllowedHosts(hosts)); err != nil {
 		return usageError{err}
@@ -166,16 +127,11 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if c.data != "" {
 		private.CheckDataDirectory(c.data, logger)
 	}
-	logger.Info("serving", "service", c.definition.Name, "address", listener.Addr().String(), "data", c.data)
-	return c.app.Serve(ctx, Host{Cluster: cluster, Config: Config{
-		Client: log, State: state.Config{FS: state.OSFS(), Dir: c.data, Logger: logger},
-		Address: c.address, AllowedHosts: hosts, Listen: func(string) (net.Listener, error) { return listener, nil },
-		Guard: gatekeeper.New(cluster, nil, logger), Logger: logger, SkipStreamCheck: c.skipStreamCheck,
-	}})
-}
-
-func (c *commandLine) serveComponent(ctx context.Context, host Host) error {
-	return prepare(c.components[0], host, personal.NewKeys(host.Client, c.keyTopic)).service.Run(ctx)
+	logger.Info("serving", "service", c.program.Name, "address", listener.Addr().String(), "data", c.data)
+	return c.program.Serve(ctx, Host{
+		Cluster: cluster, Client: log, Logger: logger, Listener: listener, Address: c.address, AllowedHosts: hosts,
+		Data: c.data, KeyTopic: c.keyTopic, SkipStreamCheck: c.skipStreamCheck,
+	})
 }
 
 // listen opens the service's listener, which speaks TLS if there are certificates.
@@ -200,7 +156,9 @@ func (c *commandLine) awaitLog(ctx context.Context, log *client.Client, logger *
 		logger.Warn("waiting for the log", "brokers", c.brokers, "timeout", logTimeout, "error", first)
 	}
 	for err := first; err != nil; err = log.Ping(limited) {
-		if sleep(limited, pingInterval) != nil {
+		select {
+		case <-time.After(pingInterval):
+		case <-limited.Done():
 			if ctx.Err() != nil {
 				return nil // A signal has stopped the program.
 			}

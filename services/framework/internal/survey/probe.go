@@ -1,4 +1,4 @@
-package framework
+package survey
 
 import (
 	"context"
@@ -15,7 +15,11 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/state"
 )
+
+// OriginAttribute names the origin of an event's cause. Only the events of a service's decisions have it.
+const OriginAttribute = "causationorigin"
 
 const (
 	// recentRecords is how far from the end of each partition a probe looks for the newest event of a type.
@@ -28,11 +32,11 @@ var errScanDone = errors.New("the scan has found its record")
 
 // An inspection holds one component's release against the stored events.
 type inspection struct {
-	*survey
-	definition Definition // with its stored starts
-	shared     *checkpoints.Log
-	partitions int32  // of its own topic
-	foldID     string // names the release whose records the replay takes for its own: the previous one if the state is kept
+	*Survey
+	component   *Component
+	checkpoints *checkpoints.Log
+	partitions  int32              // of its own topic
+	own         deploy.Description // see Partition.Own
 }
 
 // confirm returns the findings that the stored events do not refute, with their evidence. It reads each topic once.
@@ -42,7 +46,7 @@ func (n *inspection) confirm(ctx context.Context, findings deploy.Findings) (dep
 		if f.If != nil {
 			topic := f.If.Topic
 			if f.If.Fact != 0 {
-				topic = n.definition.Topic
+				topic = n.component.Release.Topic
 			}
 			byTopic[topic], decides[topic] = append(byTopic[topic], f.If), decides[topic] || f.Verdict == deploy.Rejected
 		}
@@ -50,11 +54,11 @@ func (n *inspection) confirm(ctx context.Context, findings deploy.Findings) (dep
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		// A start does not wait long for what it only logs, because commands must not wait for inputs.
 		limited, cancel := ctx, func() {}
-		if !decides[topic] && !n.strict {
-			limited, cancel = context.WithTimeout(ctx, startWait)
+		if !decides[topic] && !n.IsPlan {
+			limited, cancel = context.WithTimeout(ctx, optionalWait)
 		}
 		isPartial, err := n.probe(limited, topic, byTopic[topic])
-		if cancel(); err != nil && (decides[topic] || n.strict) {
+		if cancel(); err != nil && (decides[topic] || n.IsPlan) {
 			return nil, err
 		}
 		for _, p := range byTopic[topic] {
@@ -70,19 +74,18 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 	if err != nil {
 		return false, err
 	}
-	decoder, _ := n.definition.decoder(topic)
 	events := eventProbes{
 		inspection: n, topicID: retained.id, newest: map[string]client.Record{}, waiting: map[string]client.Offsets{},
-		reader: &Core{definition: n.definition, decoders: map[string]event.Decoder{topic: decoder}}, // Decoding needs no database.
+		decode: n.component.Decoder(topic),
 	}
 	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 })
 	events.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact != 0 })
-	if topic != n.definition.Topic && n.definition.Topic != "" {
+	if topic != n.component.Release.Topic && n.component.Release.Topic != "" {
 		retained.start = events.beginReactions(topic, retained)
 	}
 	ends := retained.end[topic]
-	if isPartial = n.sample > 0 && n.sample < len(ends); isPartial {
-		ends = ends[:n.sample]
+	if isPartial = n.Sample > 0 && n.Sample < len(ends); isPartial {
+		ends = ends[:n.Sample]
 	}
 	report := n.progress(topic, client.Offsets{topic: ends}, retained.start)
 	for i, end := range ends {
@@ -111,7 +114,7 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 type eventProbes struct {
 	*inspection
 	probes  []*deploy.Probe
-	reader  *Core
+	decode  func(client.Record) (Event, bool)
 	topicID string
 	// Both maps are empty unless the probes are for reactions. They have each type's newest record, and where its reaction is.
 	newest  map[string]client.Record
@@ -121,17 +124,17 @@ type eventProbes struct {
 // beginReactions finds the inputs that each reaction has yet to read, and returns where the scan has to start.
 func (e *eventProbes) beginReactions(topic string, retained topicRange) client.Offsets {
 	from := progress.Combine(retained.end, nil, func(end, _ int64) int64 { return end - recentRecords })
-	recorded := e.shared.Reactions()
+	recorded := e.checkpoints.Reactions()
 	for _, p := range e.probes {
-		r, at := reaction{Topic: topic, Type: p.Type}, retained.end
+		r, at := checkpoints.Reaction{Topic: topic, Type: p.Type}, retained.end
 		track := r
-		if start, hasStart := e.definition.starts[r]; !hasStart && !recorded[r].Added {
-			track = reaction{}
-		} else if _, goesBack := e.definition.starts[r.Before(start)]; goesBack {
+		if start, hasStart := e.component.StoredStarts[r]; !hasStart && !recorded[r].Added {
+			track = checkpoints.Reaction{}
+		} else if _, goesBack := e.component.StoredStarts[r.Before(start)]; goesBack {
 			track = r.Before(start)
 		}
 		for partition := range max(1, e.partitions) {
-			c, _ := e.shared.Checkpoint(checkpoints.Track{Partition: partition, Reaction: track})
+			c, _ := e.checkpoints.Checkpoint(checkpoints.Track{Partition: partition, Reaction: track})
 			at = progress.Min(at, c.Offsets)
 		}
 		if e.waiting[p.Type], from = at, progress.Min(from, at); p.Skipped {
@@ -144,7 +147,7 @@ func (e *eventProbes) beginReactions(topic string, retained topicRange) client.O
 // isWaiting reports whether the release is going to read a record. A fold reads all of them.
 func (e *eventProbes) isWaiting(eventType string, r *client.Record) bool {
 	at, isInput := e.waiting[eventType]
-	start, _ := earliestStart(e.definition.starts, reaction{Topic: r.Topic, Type: eventType})
+	start, _ := checkpoints.EarliestStart(e.component.StoredStarts, checkpoints.Reaction{Topic: r.Topic, Type: eventType})
 	return !isInput || r.Offset >= at.Offset(r.Topic, r.Partition) && !r.Time.Before(start)
 }
 
@@ -156,21 +159,18 @@ func (e *eventProbes) visit(r *client.Record) {
 }
 
 // match counts a record for the probes that apply to it. It returns its type, or a text that is none if it does not count.
-func (e *eventProbes) match(stored *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
-	r := *stored
-	decoded, err := e.reader.decode(&r)
-	if decoded.Foreign || isRemoval(&decoded) || isCallStart(&r) || e.shared.HasDrop(checkpoints.Drop{RecordPosition: positionOf(&r), TopicID: e.topicID}) {
+func (e *eventProbes) match(r *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
+	decoded, isEvent := e.decode(*r)
+	position := state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
+	if !isEvent || e.checkpoints.HasDrop(checkpoints.Drop{RecordPosition: position, TopicID: e.topicID}) {
 		return "\x00"
 	}
-	if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == e.definition.Topic { // OnForeign leaves the JSON to the fold.
-		_, err = e.definition.eventDecoders[decoded.Type](r.Value)
-	}
 	value := sync.OnceValue(func() (value any) {
-		_ = json.Unmarshal(r.Value, &value) // What is no JSON neither has nor lacks a member.
+		_ = json.Unmarshal(decoded.Data, &value) // What is no JSON neither has nor lacks a member.
 		return value
 	})
 	for _, p := range e.probes {
-		if p.Type == decoded.Type && applies(p) && p.Matches(value, err == nil) {
+		if p.Type == decoded.Type && applies(p) && p.Matches(value, decoded.IsReadable) {
 			p.Add(1, decoded.Stream)
 		}
 	}
@@ -179,21 +179,20 @@ func (e *eventProbes) match(stored *client.Record, applies func(*deploy.Probe) b
 
 // writerOf returns the service whose decisions are in a component's topic. That is the component itself
 // if it has appended any event.
-func (s *survey) writerOf(ctx context.Context, d *Definition) (writer string, err error) {
-	if d.Topic == "" {
+func (s *Survey) writerOf(ctx context.Context, d *Component) (writer string, err error) {
+	if d.Release.Topic == "" {
 		return "", nil
 	}
-	retained, err := s.retained(ctx, d.Topic)
+	retained, err := s.retained(ctx, d.Release.Topic)
 	if err != nil {
 		return "", err
 	}
-	decoder, _ := d.decoder(d.Topic)
-	err = s.scan(ctx, retained, s.progress(d.Topic, retained.end, retained.start), func(r *client.Record) error {
+	err = s.scan(ctx, retained, s.progress(d.Release.Topic, retained.end, retained.start), func(r *client.Record) error {
 		source, _ := r.Header(event.HeaderSource)
-		_, isDecision := r.Header("ce_" + originAttribute)
+		_, isDecision := r.Header("ce_" + OriginAttribute)
 		switch name, isService := strings.CutPrefix(string(source), event.Source("")); {
-		case isService && name == decoder.Writer:
-			writer = d.StoredName()
+		case isService && name == d.Writer:
+			writer = d.Release.Name
 			return errScanDone
 		case isService && isDecision:
 			writer = name
@@ -204,19 +203,19 @@ func (s *survey) writerOf(ctx context.Context, d *Definition) (writer string, er
 }
 
 // progress returns a function that counts one record, and logs the progress of a long scan.
-func (s *survey) progress(topic string, end, start client.Offsets) func() {
+func (s *Survey) progress(topic string, end, start client.Offsets) func() {
 	total, read, reported := end.Events()-progress.Min(end, start).Events(), 0, time.Now()
 	return func() {
 		if read++; time.Since(reported) >= scanReportPeriod {
 			reported = time.Now()
-			s.logger.Info("checking the release against the stored events", "topic", topic, "read", read, "total", total)
+			s.Logger.Info("checking the release against the stored events", "topic", topic, "read", read, "total", total)
 		}
 	}
 }
 
 // scan visits a range of records, until visit returns an error or errScanDone.
-func (s *survey) scan(ctx context.Context, retained topicRange, report func(), visit func(*client.Record) error) error {
-	err := s.log.Replay(ctx, client.ReplayRequest{From: retained.start, To: retained.end, Visit: func(r client.Record) error {
+func (s *Survey) scan(ctx context.Context, retained topicRange, report func(), visit func(*client.Record) error) error {
+	err := s.Log.Replay(ctx, client.ReplayRequest{From: retained.start, To: retained.end, Visit: func(r client.Record) error {
 		if report(); r.Marker {
 			return nil
 		}

@@ -1,4 +1,4 @@
-package framework
+package survey
 
 import (
 	"context"
@@ -16,41 +16,34 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// A survey gathers what package deploy needs to know about a program's past. It writes nothing.
-type survey struct {
-	log         *client.Client
-	logger      *slog.Logger
-	definitions []Definition
-	data        state.Config // has no FS if there is no directory to look at
-	shared      bool         // each component has a subdirectory of data
-	// strict makes a missing permission an error. An instance goes on instead, and names it in its status.
-	strict bool
-	sample int // the number of partitions to read of each topic; 0 for all
-	// starts has the result of storedStarts for each definition, once compare has returned.
-	starts []map[reaction]time.Time
+// optionalWait limits the reads whose results are only logged, because commands must not wait for inputs.
+// It is shorter than the time that the shop's gateway waits for a service's response.
+const optionalWait = 3 * time.Second
+
+// A Survey gathers what package deploy needs to know about a program's past.
+type Survey struct {
+	Log        *client.Client
+	Logger     *slog.Logger
+	Components []Component
+	Data       state.Config // has no FS if there is no directory to look at
+	Shared     bool         // each component has a subdirectory of Data
+	// IsPlan makes a missing permission an error. An instance goes on instead, and names it in its status.
+	IsPlan bool
+	Sample int // the number of partitions to read of each topic; 0 for all
 }
 
-func definitionsOf(components []Component) (definitions []Definition) {
-	for _, c := range components {
-		definitions = append(definitions, c.Definition())
-	}
-	return definitions
-}
-
-// compare returns the findings of each component, without those that the stored events refute.
-func (s *survey) compare(ctx context.Context) (program deploy.Program, results []deploy.Findings, err error) {
-	program.IsPlan = s.strict
-	program.Components = make([]deploy.Component, len(s.definitions))
-	inspections := make([]inspection, len(s.definitions))
-	s.starts = nil
-	for i := range s.definitions {
-		inspections[i] = inspection{survey: s, definition: s.definitions[i], shared: checkpoints.NewLog()}
-		if program.Components[i], err = inspections[i].component(ctx); err != nil {
+// Compare returns the findings of each component, without those that the stored events refute.
+func (s *Survey) Compare(ctx context.Context) (program deploy.Program, results []deploy.Findings, err error) {
+	program.IsPlan = s.IsPlan
+	program.Components = make([]deploy.Component, len(s.Components))
+	inspections := make([]inspection, len(s.Components))
+	for i := range s.Components {
+		inspections[i] = inspection{Survey: s, component: &s.Components[i], checkpoints: checkpoints.NewLog()}
+		if program.Components[i], err = inspections[i].past(ctx); err != nil {
 			return program, nil, err
 		}
-		s.starts = append(s.starts, inspections[i].definition.starts)
 	}
-	if s.shared && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
+	if s.Shared && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
 		if program.Directories, err = s.entityDirectories(ctx); err != nil {
 			return program, nil, err
 		}
@@ -66,17 +59,18 @@ func (s *survey) compare(ctx context.Context) (program deploy.Program, results [
 	return program, results, err
 }
 
-// component reads a component's checkpoint topic, and returns its past.
-func (n *inspection) component(ctx context.Context) (c deploy.Component, err error) {
-	s, d, shared := n.survey, &n.definition, n.shared
-	c = deploy.Component{Release: d.describe()}
-	for i := range s.definitions {
-		if other := &s.definitions[i]; other.Name != d.Name && other.Topic != "" {
-			c.Release.Siblings = append(c.Release.Siblings, other.StoredName())
+// past reads a component's checkpoint topic, and returns the component with its earlier releases.
+func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
+	s, d, shared := n.Survey, n.component, n.checkpoints
+	c = deploy.Component{Release: d.Release}
+	c.Release.Reads = slices.Clone(c.Release.Reads) // resolveStarts changes them.
+	for i := range s.Components {
+		if other := &s.Components[i]; other.Name != d.Name && other.Release.Topic != "" {
+			c.Release.Siblings = append(c.Release.Siblings, other.Release.Name)
 		}
 	}
 	slices.Sort(c.Release.Siblings)
-	end, err := s.readCheckpoints(ctx, d.checkpointTopic(), shared)
+	end, err := s.readCheckpoints(ctx, d.CheckpointTopic, shared)
 	if s.excuse(err) != nil {
 		return c, err
 	}
@@ -84,7 +78,7 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	topic, _ := shared.Length("")
 	if c.Past = shared.Releases(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
-		if shape := s.storedShape(d); shape != "" || end.Events() > 0 || end != nil && d.Topic == "" {
+		if shape := s.storedShape(d); shape != "" || end.Events() > 0 || end != nil && d.Release.Topic == "" {
 			c.Past = append(c.Past, deploy.Earlier(c.Release, topic, shared.EarlierEvents(), shape))
 		}
 		if c.Writer, err = s.writerOf(ctx, d); err != nil {
@@ -93,18 +87,18 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	} else if events := shared.EarlierEvents(); len(events) > 0 {
 		c.Past = slices.Insert(c.Past, 0, deploy.Earlier(c.Release, topic, events, ""))
 	}
-	if c.IsDeployed() && !s.strict {
+	if c.IsDeployed() && !s.IsPlan {
 		return c, nil
 	}
-	if n.foldID = foldIDOf(c.Release); c.KeepsState() {
-		n.foldID = foldIDOf(c.Past[len(c.Past)-1])
+	if n.own = c.Release; c.KeepsState() {
+		n.own = c.Past[len(c.Past)-1]
 	}
-	for _, topic := range d.foldedTopics() {
+	for _, topic := range d.FoldedTopics {
 		retained, err := s.retained(ctx, topic)
 		if err != nil {
 			return c, err
 		}
-		if c.Trimmed = c.Trimmed || retained.start.Events() > 0; topic == d.Topic {
+		if c.Trimmed = c.Trimmed || retained.start.Events() > 0; topic == d.Release.Topic {
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
 	}
@@ -113,14 +107,14 @@ func (n *inspection) component(ctx context.Context) (c deploy.Component, err err
 	return c, nil
 }
 
-// resolveStarts gives the definition and its description the stored starts. A StartAt that reads the clock thus makes no new release.
+// resolveStarts gives the component and its description the stored starts. A StartAt that reads the clock thus makes no new release.
 func (n *inspection) resolveStarts(c *deploy.Component) {
-	stored := n.definition.storedStarts(n.shared)
+	stored := n.checkpoints.Starts(n.component.Reactions, n.component.Starts)
 	for i := range c.Release.Reads {
 		read := &c.Release.Reads[i]
-		r := reaction{Topic: read.Topic, Type: read.Type}
-		wanted, isDeclared := n.definition.starts[r]
-		start, found := earliestStart(stored, r)
+		r := checkpoints.Reaction{Topic: read.Topic, Type: read.Type}
+		wanted, isDeclared := n.component.Starts[r]
+		start, found := checkpoints.EarliestStart(stored, r)
 		if isDeclared && found {
 			read.Start = new(start.UTC())
 		}
@@ -128,17 +122,17 @@ func (n *inspection) resolveStarts(c *deploy.Component) {
 			c.KeptStarts = append(c.KeptStarts, read.Input)
 		}
 	}
-	n.definition.starts = stored
+	n.component.StoredStarts = stored
 }
 
 // outsiders implements deploy.Program.Outsiders.
-func (s *survey) outsiders(ctx context.Context) (components []deploy.Component, err error) {
-	ids, err := s.log.TopicIDs(ctx) // Without names, it lists all topics.
+func (s *Survey) outsiders(ctx context.Context) (components []deploy.Component, err error) {
+	ids, err := s.Log.TopicIDs(ctx) // Without names, it lists all topics.
 	if err != nil {
 		return nil, s.excuse(err)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(ids)) {
-		if !strings.HasSuffix(topic, "-checkpoints") || slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.checkpointTopic() == topic }) {
+		if !strings.HasSuffix(topic, "-checkpoints") || slices.ContainsFunc(s.Components, func(d Component) bool { return d.CheckpointTopic == topic }) {
 			continue
 		}
 		shared := checkpoints.NewLog()
@@ -162,19 +156,19 @@ func (s *survey) outsiders(ctx context.Context) (components []deploy.Component, 
 	return components, nil
 }
 
-func (s *survey) excuse(err error) error {
-	if !s.strict && client.IsDenied(err) {
+func (s *Survey) excuse(err error) error {
+	if !s.IsPlan && client.IsDenied(err) {
 		return nil
 	}
 	return err
 }
 
 // readCheckpoints returns the end of a checkpoint topic, or nil if it does not exist.
-func (s *survey) readCheckpoints(ctx context.Context, topic string, into *checkpoints.Log) (client.Offsets, error) {
-	if ids, err := s.log.TopicIDs(ctx, topic); err != nil || ids[topic] == "" {
+func (s *Survey) readCheckpoints(ctx context.Context, topic string, into *checkpoints.Log) (client.Offsets, error) {
+	if ids, err := s.Log.TopicIDs(ctx, topic); err != nil || ids[topic] == "" {
 		return nil, err
 	}
-	end, err := readCheckpoints(ctx, s.log, topic, into)
+	end, err := into.Load(ctx, s.Log, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -188,11 +182,11 @@ type topicRange struct {
 	isEmpty    bool // the topic exists, and has never had a record
 }
 
-func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err error) {
-	ids, err := s.log.TopicIDs(ctx, topic)
+func (s *Survey) retained(ctx context.Context, topic string) (r topicRange, err error) {
+	ids, err := s.Log.TopicIDs(ctx, topic)
 	if r.id = ids[topic]; r.id != "" {
-		if r.start, err = s.log.StartOffsets(ctx, topic); err == nil {
-			r.end, err = s.log.StableOffsets(ctx, topic)
+		if r.start, err = s.Log.StartOffsets(ctx, topic); err == nil {
+			r.end, err = s.Log.StableOffsets(ctx, topic)
 			r.isEmpty = err == nil && r.end.Events() == 0
 		}
 	}
@@ -200,15 +194,15 @@ func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err 
 }
 
 // countRecords leaves out the topics that do not respond, because commands do not wait for inputs.
-func (s *survey) countRecords(ctx context.Context, reads []deploy.Read) map[string]int64 {
-	ctx, cancel := context.WithTimeout(ctx, startWait)
+func (s *Survey) countRecords(ctx context.Context, reads []deploy.Read) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, optionalWait)
 	defer cancel()
 	counts := map[string]int64{}
 	for _, read := range slices.CompactFunc(slices.Clone(reads), func(a, b deploy.Read) bool { return a.Topic == b.Topic }) {
 		if r, err := s.retained(ctx, read.Topic); err == nil {
 			counts[read.Topic] = r.end.Events() - r.start.Events()
 		} else {
-			s.logger.Warn("past inputs cannot be counted", "topic", read.Topic, "error", err)
+			s.Logger.Warn("past inputs cannot be counted", "topic", read.Topic, "error", err)
 		}
 	}
 	return counts
@@ -216,12 +210,12 @@ func (s *survey) countRecords(ctx context.Context, reads []deploy.Read) map[stri
 
 // storedShape returns the shape in a component's directory, or "". The session reports a directory
 // that cannot be opened.
-func (s *survey) storedShape(d *Definition) (shape string) {
-	config := s.data
-	if s.shared {
-		config.Dir = filepath.Join(config.Dir, d.StoredName())
+func (s *Survey) storedShape(d *Component) (shape string) {
+	config := s.Data
+	if s.Shared {
+		config.Dir = filepath.Join(config.Dir, d.Release.Name)
 	}
-	if d.shape == "" || config.FS == nil || !state.Exists(config.FS, config.Dir) {
+	if d.Release.Rows == "" || config.FS == nil || !state.Exists(config.FS, config.Dir) {
 		return ""
 	}
 	database, err := state.Open(config)
@@ -239,15 +233,15 @@ func (s *survey) storedShape(d *Definition) (shape string) {
 
 // entityDirectories returns the names of the entities that have run in the data directory. One whose
 // checkpoints the program may no longer read counts too.
-func (s *survey) entityDirectories(ctx context.Context) (entities []string, err error) {
-	names, _ := s.data.FS.List(s.data.Dir) // A new instance has no directory yet.
+func (s *Survey) entityDirectories(ctx context.Context) (entities []string, err error) {
+	names, _ := s.Data.FS.List(s.Data.Dir) // A new instance has no directory yet.
 	for _, name := range names {
-		isKept := slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.StoredName() == name })
-		if isKept || !state.Exists(s.data.FS, filepath.Join(s.data.Dir, name)) {
+		isKept := slices.ContainsFunc(s.Components, func(d Component) bool { return d.Release.Name == name })
+		if isKept || !state.Exists(s.Data.FS, filepath.Join(s.Data.Dir, name)) {
 			continue
 		}
 		shared := checkpoints.NewLog()
-		_, err := s.readCheckpoints(ctx, (&Definition{Name: name}).checkpointTopic(), shared)
+		_, err := s.readCheckpoints(ctx, checkpoints.TopicOf(name), shared)
 		if topic, _ := shared.Length(""); topic != "" || client.IsDenied(err) {
 			entities = append(entities, name)
 		} else if err != nil {

@@ -1,0 +1,44 @@
+package survey
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/state"
+)
+
+// MaxReplayInMemory is the length of a partition from which its replay gets a database on disk.
+const MaxReplayInMemory = 4096
+
+// replay adds the facts of one partition to the probes. read passes its records to a function.
+func (n *inspection) replay(partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
+	database, remove, err := n.openScratch(partition.end.Events())
+	if err != nil {
+		return fmt.Errorf("the check needs a directory for the state of one partition: %w", err)
+	}
+	defer func() { err = errors.Join(err, remove()) }()
+	dropped := n.checkpoints.DroppedEvents(func(string) string { return partition.id })
+	return n.component.Replay(Partition{Database: database, Own: n.own, Dropped: dropped, Read: read}, probes)
+}
+
+// openScratch returns an empty database for a number of records, and the function that removes it.
+func (s *Survey) openScratch(records int64) (_ *state.Database, remove func() error, err error) {
+	if records < MaxReplayInMemory {
+		return state.NewScratch(), func() error { return nil }, nil
+	}
+	config := state.Config{FS: s.Data.FS, Dir: filepath.Join(s.Data.Dir, ".check"), Logger: s.Logger}
+	if s.IsPlan || config.Dir == ".check" {
+		config.FS = state.OSFS()
+		if config.Dir, err = os.MkdirTemp("", "stela-plan-"); err != nil {
+			return nil, nil, fmt.Errorf("%w; set TMPDIR", err)
+		}
+	} else if config.FS == nil {
+		config.FS = state.OSFS()
+	}
+	database, err := state.OpenNext(config)
+	return database, func() error { return errors.Join(database.Close(), config.FS.RemoveAll(config.Dir)) }, err
+}
