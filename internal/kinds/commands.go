@@ -68,4 +68,7 @@ const (
 	// CommandPlace says that a partition's batches in this entry are placed, and may have gaps before and
 	// between them: partition u32, first offset of their run u64.
 	CommandPlace uint8 = 23
+	// CommandTimeBounds lowers the maximum timestamps of a partition's runs, and is alone in its entry:
+	// partition u32, first offset u64, then for each bound its last offset u64 and time u64.
+	CommandTimeBounds uint8 = 24
 )

@@ -106,6 +106,7 @@ var released = map[string]int64{
 	"CommandSlice":            21,
 	"CommandPlace":            23,
 	"CommandTierMarks":        22,
+	"CommandTimeBounds":       24,
 	"CommandErasure":          19,
 
 	"RowAborted":      'a',

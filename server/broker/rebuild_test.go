@@ -103,7 +103,7 @@ func digest(lines []string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-func same(t *testing.T, what string, got, want []string) {
+func same(t testing.TB, what string, got, want []string) {
 	t.Helper()
 	if digest(got) == digest(want) {
 		return

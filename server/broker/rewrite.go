@@ -38,6 +38,9 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 		return nil
 	}
 	allowed, indexes, err := allowsRewrite(&p.row, footer)
+	if err == nil {
+		err = m.keepLowered(&run)
+	}
 	if err != nil {
 		return err
 	}
@@ -179,15 +182,21 @@ func (s *shard) replaceRuns(ctx context.Context, partition record.Partition, r *
 	}
 	f := s.broker.config.Pool.Get(len(r.Batches))
 	copy(f.Bytes(), r.Batches)
+	return s.commitAlone(bounded, sequencerItem{
+		state: p, generation: r.Generation, frame: f, commands: append(command, r.Commands...), bytes: int64(r.Bytes()),
+	}, unlock)
+}
+
+// commitAlone commits an item in an entry of its own. It calls finished once the outcome is known, which may be after a timeout.
+func (s *shard) commitAlone(ctx context.Context, item sequencerItem, finished func()) error {
+	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
 	outcome := make(chan error, 1)
-	s.enqueue([]sequencerItem{{
-		state: p, rewrite: true, generation: r.Generation, frame: f,
-		commands: append(command, r.Commands...), bytes: int64(r.Bytes()),
-		onCommit: func(err error) {
-			unlock()
-			outcome <- err
-		},
-	}})
+	item.rewrite, item.onCommit = true, func(err error) {
+		finished()
+		outcome <- err
+	}
+	s.enqueue([]sequencerItem{item})
 	select {
 	case err := <-outcome:
 		return err

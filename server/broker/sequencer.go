@@ -61,6 +61,7 @@ type sequencePartition struct {
 	producer   producers.LastFound
 	placedEnd  record.Offset // equals endOffset until the partition gets an ordinary batch
 	placedIn   uint64        // the last proposal with a placed batch
+	latest     int64         // the greatest timestamp that was accepted since shard.WatchTimes
 }
 
 // A proposal is one entry under way, or answers that must not overtake those before them.
@@ -243,6 +244,9 @@ func (sq *sequencer) fillEntry() int {
 			sq.accepted = append(sq.accepted, acceptedItem(it.state.id)<<32|acceptedItem(sq.nextItem))
 			sq.commands = append(sq.commands, it.commands...)
 			payload += len(it.batch)
+			if it.marker == nil {
+				it.state.sequencing.latest = max(it.state.sequencing.latest, it.batch.MaxTimestamp())
+			}
 		}
 	}
 	return payload
@@ -436,12 +440,21 @@ func (sq *sequencer) entryFrame(size int) (f *frame.Frame, filled int) {
 
 // addCommands adds an item's commands to the entry, unless they were decided in an earlier generation.
 func (sq *sequencer) addCommands(it *sequencerItem) {
-	if it.generation == 0 || it.generation == sq.generation {
+	var err error
+	switch {
+	case it.generation != 0 && it.generation != sq.generation:
+		err = apierr.ErrNotLeader // another leader may have changed what it was made from
+	case it.compose == nil:
 		sq.commands = append(sq.commands, it.commands...)
-		return
+	default:
+		if err = sq.loadPartition(it.state); err == nil {
+			sq.commands = append(sq.commands, it.compose(&it.state.sequencing)...)
+		}
 	}
-	done := it.onCommit // another leader may have changed what it was made from
-	it.onCommit = func(error) { done(apierr.ErrNotLeader) }
+	if err != nil {
+		done, cause := it.onCommit, err
+		it.onCommit = func(error) { done(cause) }
+	}
 }
 
 // proposeRewrite hands an entry with rewritten batches, which keep their offsets, to Raft.

@@ -89,9 +89,13 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	})
 	slice.Entry = e.Index
 	run := slice.Run()
+	if err == nil {
+		err = m.keepLowered(&run)
+	}
 	if err != nil || outdated || !m.batch.ReplaceRuns(run) {
 		return err
 	}
+	slice.MaxTimestamp = run.MaxTimestamp
 	m.batch.Put(m.shard.id, layout.SliceKey(&run), slice.Append(nil))
 	floor := p.row.TimestampFloor
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {

@@ -14,7 +14,8 @@ import (
 )
 
 func isRemoval(kind uint8) bool {
-	return kind == kinds.CommandLogStart || kind == kinds.CommandDropPartition || kind == kinds.CommandRewrite || kind == kinds.CommandSlice
+	return kind == kinds.CommandLogStart || kind == kinds.CommandDropPartition || kind == kinds.CommandRewrite || kind == kinds.CommandSlice ||
+		kind == kinds.CommandTimeBounds
 }
 
 // hasRemovals reports whether an entry has commands that remove rows.
@@ -31,6 +32,9 @@ func hasRemovals(footer record.Footer) bool {
 func (m *shardStateMachine) applyRemoval(e *replication.Committed, command record.Command) error {
 	if command.Kind == kinds.CommandSlice {
 		return m.applySlice(e, command.Body)
+	}
+	if command.Kind == kinds.CommandTimeBounds {
+		return m.applyTimeBounds(e, command.Body)
 	}
 	if command.Kind == kinds.CommandDropPartition {
 		partition, err := layout.ParseDrop(command.Body)

@@ -4,7 +4,8 @@
 //     producers. The leader of a shard decides and replicates the result, so all replicas agree. On
 //     every node, the Cleaner also deletes the log segments that hold no live records.
 //   - The Compactor keeps only the newest record of each key in compacted topics, and moves live
-//     records out of segments that are mostly dead. It also gathers small runs, which are slow to read.
+//     records out of segments that are mostly dead. It also gathers small runs, which are slow to read,
+//     and lowers the times that runs have inherited from a removed record.
 //   - The Scrubber reads the log to find and repair damage while other nodes have good copies.
 //
 // The package guarantees the following:
@@ -55,6 +56,8 @@ const (
 // A Shard is this node's replica of a data shard. Methods that change it return when the change is committed and applied
 // here; ErrNotLeader and ErrTimedOut leave it to the next leader, or the next pass.
 type Shard interface {
+	Times
+
 	ID() record.Shard
 	// Generation returns a number that no other leadership has; false while another node leads.
 	Generation() (generation uint64, leading bool)

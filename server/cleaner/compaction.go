@@ -78,7 +78,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	if err != nil {
 		return err
 	}
-	plan := compactionPlan{options: options, now: now.UnixMilli(), active: active, through: dirty, stable: stable}
+	plan := compactionPlan{shard: w.Shard, options: options, now: now.UnixMilli(), active: active, through: dirty, stable: stable}
 	if err := EachRun(w.config.Index, partition, dirty, end, plan.addDirty); err != nil {
 		return err
 	}
@@ -122,6 +122,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 
 // A compactionPlan decides how far a partition can be compacted, and whether it is worth it.
 type compactionPlan struct {
+	shard   Times
 	options *meta.TopicOptions
 	now     int64         // ms
 	active  int64         // the segment of the log that is being written
@@ -142,14 +143,22 @@ func (p *compactionPlan) addDirty(run *index.Run) (bool, error) {
 	if p.headBytes > 0 && p.headBytes+int64(run.Bytes) > p.options.SegmentBytes {
 		p.closeHead()
 	}
-	if run.Last >= p.stable || p.options.MinCompactionLagMs > 0 && run.MaxTimestamp > p.now-p.options.MinCompactionLagMs {
+	if run.Last >= p.stable {
 		return false, nil
 	}
-	if p.dirty+p.headBytes == 0 {
-		p.oldest = run.MaxTimestamp
+	at, lag := run.MaxTimestamp, p.options.MinCompactionLagMs
+	isFirst, isSealed := p.dirty+p.headBytes == 0, log.SegmentOf(run.Position) < p.active
+	if lag > 0 || isFirst || !isSealed { // Otherwise the age does not matter, and may cost a read.
+		var err error
+		if at, err = AgesFrom(p.shard, run, p.now); err != nil || lag > 0 && at > p.now-lag {
+			return false, err
+		}
+	}
+	if isFirst {
+		p.oldest = at
 	}
 	p.headBytes, p.headEnd = p.headBytes+int64(run.Bytes), run.Last+1
-	if log.SegmentOf(run.Position) < p.active || run.MaxTimestamp < p.now-min(p.options.SegmentMs, p.options.MaxCompactionLagMs) {
+	if isSealed || at < p.now-min(p.options.SegmentMs, p.options.MaxCompactionLagMs) {
 		p.closeHead()
 	}
 	return true, nil

@@ -98,6 +98,7 @@ type Compactor struct {
 	// The fields below belong to the goroutine.
 	round          round // the present or last one
 	examined       map[record.Partition]examined
+	futureRuns     map[record.Partition]futureRun
 	nextRelocation time.Time           // when segments are looked for next
 	relocatedIn    int64               // the segment that was active when they were last looked for
 	rechecks       map[int64]recheck   // by segment
@@ -169,13 +170,14 @@ func (e examined) holds(end record.Offset, now time.Time, active int64) bool {
 type round struct {
 	active   int64         // the log segment that was being written at its start
 	planning time.Duration // spent on finding out what is due
-	partial  bool          // a partition had too many keys for one pass, or a full disk has more to free
+	partial  bool          // a partition had too many keys for one pass or more times to lower, or a full disk has more to free
 	failed   bool
 }
 
 // NewCompactor returns a compactor that does nothing before Start.
 func NewCompactor(config CompactorConfig) *Compactor {
 	c := &Compactor{config: config, examined: map[record.Partition]examined{}, rechecks: map[int64]recheck{}, lastCopy: map[int64]time.Time{}}
+	c.futureRuns = map[record.Partition]futureRun{}
 	c.gathering = gathering{cursors: map[record.Partition]*gatherCursor{}, earnedAt: time.Now()}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
@@ -197,6 +199,7 @@ func (c *Compactor) run() {
 	c.round, c.nextRelocation = round{active: c.config.Log.Active()}, time.Now().Add(c.config.Interval)
 	for c.awaitRound() == nil {
 		c.compactTopics()
+		c.lowerTimes()
 		if now := time.Now(); !now.Before(c.nextRelocation) || c.isRelocationUrgent() {
 			c.relocateSegments()
 			c.nextRelocation = now.Add(relocationInterval)

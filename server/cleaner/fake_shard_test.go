@@ -19,6 +19,8 @@ import (
 // A fakeShard stands in for the broker's shard and its state machine. Its entries and runs are in
 // the real log and index; everything else is in memory.
 type fakeShard struct {
+	Times // The broker's tests cover future records.
+
 	node *testNode
 	id   record.Shard
 	turn chan struct{} // held while an entry is on its way
@@ -221,6 +223,7 @@ func (s *fakeShard) ID() record.Shard           { return s.id }
 func (s *fakeShard) Generation() (uint64, bool) { return 1, !s.following }
 func (s *fakeShard) CanRewrite() bool           { return !s.noRewrites }
 func (s *fakeShard) CanMoveEvents() bool        { return !s.noEventMove }
+func (s *fakeShard) CanLowerTimes() bool        { return false }
 
 func (s *fakeShard) ConfirmedView(context.Context) (*meta.View, error) {
 	if err := s.enter("ConfirmedView"); err != nil {

@@ -209,12 +209,15 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 		kept := state.subtotalsIn(current, s.TakeUnchanged(partition))
 		*state = retentionState{layout: current, oldestTimestamp: runs[0].MaxTimestamp, subtotals: kept}
 	}
-	if state.oldestTimestamp < 0 { // Markers and undated records expire with the first dated record behind them.
+	// Markers and undated records expire with the first dated record behind them. A time in the future may have been lowered.
+	if state.oldestTimestamp < 0 || state.oldestTimestamp > now {
 		switch dated, ok, err := c.config.Index.RunAtTime(partition, 0); {
 		case err != nil:
 			return -1, err
 		case ok:
 			state.oldestTimestamp = dated.MaxTimestamp
+		default:
+			state.oldestTimestamp = -1
 		}
 	}
 	wanted := start

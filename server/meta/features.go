@@ -72,6 +72,8 @@ const (
 	TopicCreators Feature = 8
 	// LeaderRacks allows the config that keeps the leaders in some racks. Earlier releases would move them out again.
 	LeaderRacks Feature = 8
+	// TimeBounds lets leaders lower the times that runs have inherited from a removed record.
+	TimeBounds Feature = 9
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

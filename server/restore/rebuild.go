@@ -86,6 +86,9 @@ func (r *restorer) visit(e *replication.Committed, footer record.Footer) error {
 	if err == nil {
 		err = r.events(footer)
 	}
+	if err == nil {
+		err = r.timeBounds(e, footer)
+	}
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", e.Index, err)
 	}
@@ -182,6 +185,34 @@ func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, comma
 		return fmt.Errorf("partition %d: offsets %d to %d were rewritten and are stored differently: %w", run.Partition, run.First, run.Last, record.ErrCorrupt)
 	}
 	return r.commit()
+}
+
+// timeBounds lowers the times that the rebuilt runs have inherited from a removed record again.
+func (r *restorer) timeBounds(e *replication.Committed, footer record.Footer) error {
+	for command := range footer.Commands() {
+		if command.Kind != kinds.CommandTimeBounds {
+			continue
+		}
+		bounds, err := layout.ParseTimeBounds(command.Body)
+		if err != nil {
+			return err
+		}
+		p, err := r.partition(bounds.Partition)
+		if err != nil || p.row.Dropped {
+			return err
+		}
+		if err := r.commit(); err != nil {
+			return err
+		}
+		if _, err := bounds.LowerRuns(r.Index, r.batch, e.Index); err != nil {
+			return err
+		}
+		if p.next > p.row.ColdEnd { // Otherwise its time is that of the slices, which the snapshot has.
+			p.latest = max(p.row.TimestampFloor, bounds.Lower(p.next-1, p.latest))
+		}
+		return r.commit()
+	}
+	return nil
 }
 
 // events rebuilds the versions and tags in a footer.

@@ -23,13 +23,13 @@ type backlog struct {
 
 	start, dueEnd, end record.Offset // The runs from start are due up to dueEnd, and counted up to end.
 	dueBytes, bytes    int64
-	next               index.Run // the run at dueEnd, if it was looked up
+	next               index.Run // the run at dueEnd, if it was looked up, with the time from which it ages
 	dueSince           time.Time
 	readySince         time.Time // since when enough for a slice has been due without a break
 }
 
 // update counts the runs before an offset, and those that are due up to a limit.
-func (b *backlog) update(db *index.Index, partition record.Partition, stable record.Offset, now, limit int64) error {
+func (b *backlog) update(db *index.Index, times cleaner.Times, partition record.Partition, stable record.Offset, now, limit int64) error {
 	if b.options.LocalBytes >= 0 {
 		err := cleaner.EachRun(db, partition, b.end, stable, func(run *index.Run) (bool, error) {
 			b.end, b.bytes = run.Last+1, b.bytes+int64(run.Bytes)
@@ -44,10 +44,16 @@ func (b *backlog) update(db *index.Index, partition record.Partition, stable rec
 		return run.Last < stable && b.dueBytes < limit &&
 			(b.crowded || ms == 0 || ms > 0 && run.MaxTimestamp < now-ms || bytes >= 0 && b.bytes-b.dueBytes-int64(run.Bytes) >= bytes)
 	}
-	if b.next.Index != 0 && b.next.Last >= b.dueEnd && !isDue(&b.next) {
+	if b.next.Index != 0 && b.next.Last >= b.dueEnd && b.next.MaxTimestamp <= now && !isDue(&b.next) {
 		return nil
 	}
 	return cleaner.EachRun(db, partition, b.dueEnd, stable, func(run *index.Run) (bool, error) {
+		if b.options.LocalMs > 0 && !b.crowded {
+			var err error
+			if run.MaxTimestamp, err = cleaner.AgesFrom(times, run, now); err != nil {
+				return false, err
+			}
+		}
 		if b.next = *run; !isDue(run) {
 			return false, nil
 		}
@@ -80,7 +86,7 @@ func (l *leader) ready(partition record.Partition, options *meta.TopicOptions, p
 	}
 	b.crowded = crowded
 	enough := min(l.config.SliceBytes, options.SegmentBytes)
-	if err := b.update(l.config.Index, partition, stable, l.config.Now().UnixMilli(), 2*enough); err != nil {
+	if err := b.update(l.config.Index, l.shard, partition, stable, l.config.Now().UnixMilli(), 2*enough); err != nil {
 		return nil, err
 	}
 	b.isBehind = b.dueBytes >= 2*enough
