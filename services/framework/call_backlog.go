@@ -14,11 +14,13 @@ type backlog struct {
 	queue   []string             // streams that wait for a first attempt, oldest first
 	busy    map[string]bool      // streams with a call in flight, or an outcome that is not folded
 	retries map[string]retryTime // streams whose last call had no outcome
+	queued  map[string]int       // the calls of NewCall that wait for a stream's first one; has no zeros
 }
 
 func newBacklog() *backlog {
 	return &backlog{
 		touched: map[string]struct{}{}, since: map[string]time.Time{}, busy: map[string]bool{}, retries: map[string]retryTime{},
+		queued: map[string]int{},
 	}
 }
 
@@ -54,6 +56,16 @@ func (b *backlog) set(stream string, pending bool, now time.Time) {
 		delete(b.retries, stream)
 	case !known:
 		b.since[stream], b.queue = now, append(b.queue, stream)
+	}
+}
+
+func (b *backlog) setQueued(stream string, count int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if count == 0 {
+		delete(b.queued, stream)
+	} else {
+		b.queued[stream] = count
 	}
 }
 
@@ -145,7 +157,8 @@ func (b *backlog) addTo(status *Status, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	status.PendingCalls += int64(len(b.since))
-	for _, since := range b.since {
+	for stream, since := range b.since {
+		status.PendingCalls += int64(b.queued[stream])
 		status.PendingSeconds = max(status.PendingSeconds, now.Sub(since).Seconds())
 	}
 	if stream, found := b.head(); found {

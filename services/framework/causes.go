@@ -33,17 +33,21 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 		}
 	}
 	if slices.Contains(c.definition.Inputs, in.Topic) {
-		// An id is unique only within its stream. The hash keeps long and binary keys out of the
-		// event's attributes.
-		origin := []byte(in.Topic + "/" + in.Stream)
-		if in.ID == event.ExternalID(in.Topic, in.Partition, in.Offset) {
-			// A recreated topic has other records at the same positions.
-			origin = fmt.Appendf(origin, "/%d/%s", in.Time.UnixMilli(), in.Value)
-		}
-		sum := sha256.Sum256(origin)
-		cause.Origin = hex.EncodeToString(sum[:8])
+		cause.Origin = recordOrigin(&in.StoredEvent)
 	}
 	return cause, true
+}
+
+// recordOrigin returns the origin of a record of an input topic, whose id is unique only within its stream. The
+// hash keeps long and binary keys out of the event's attributes.
+func recordOrigin(in *event.StoredEvent) string {
+	origin := []byte(in.Topic + "/" + in.Stream)
+	if in.ID == event.ExternalID(in.Topic, in.Partition, in.Offset) {
+		// A recreated topic has other records at the same positions.
+		origin = fmt.Appendf(origin, "/%d/%s", in.Time.UnixMilli(), in.Value)
+	}
+	sum := sha256.Sum256(origin)
+	return hex.EncodeToString(sum[:8])
 }
 
 // hasTakenEffect reports whether an input has led to events. A release with or without Trust for its

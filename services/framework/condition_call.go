@@ -79,7 +79,7 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 	}
 	effect.withSender = func(other any) (Effect, error) {
 		if other, ok := other.(func(context.Context, string, Q) (R, error)); ok {
-			return sending(effect, marking, other), nil
+			return sending(effect, marking, unmarshal[Q], other), nil
 		}
 		return Effect{}, fmt.Errorf("call %s is sent by a %T, not by a %T", name, send, other)
 	}
@@ -93,12 +93,14 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 			response, _ := r.value.(R) // It is nil if R is an interface without a value.
 			return handle(d, s, response)
 		},
-		effect: sending(effect, marking, send), types: [2]reflect.Type{reflect.TypeFor[Q](), reflect.TypeFor[R]()},
+		effect: sending(effect, marking, unmarshal[Q], send), types: [2]reflect.Type{reflect.TypeFor[Q](), reflect.TypeFor[R]()},
 	})
 }
 
 // sending returns the effect of a Call with the function that sends its requests.
-func sending[Q, R any](effect Effect, marking personal.Marking, send func(context.Context, string, Q) (R, error)) Effect {
+func sending[Q, R any](effect Effect, marking personal.Marking, read func(name string, data []byte) (Q, error),
+	send func(context.Context, string, Q) (R, error),
+) Effect {
 	name := effect.Name
 	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
 		defer func() {
@@ -106,7 +108,7 @@ func sending[Q, R any](effect Effect, marking personal.Marking, send func(contex
 				err = fmt.Errorf("call %s panicked: %s", name, panics.Describe(cause))
 			}
 		}()
-		q, err := unmarshal[Q](name, intent.Row.(json.RawMessage))
+		q, err := read(name, intent.Row.(json.RawMessage))
 		if err == nil && marking.Personal {
 			err = decrypt(ctx, keys, &q)
 		}

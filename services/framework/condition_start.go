@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -19,8 +20,8 @@ import (
 // The worker therefore appends a start record before the first attempt. That record has no data for a fold, only the
 // attribute of the journal. Version 0.5 skips it as foreign because of its source.
 const (
-	callStartedType   = "stela.call.started"
-	callStartedSource = "/stela"
+	callStartedType   = outbox.Type
+	callStartedSource = outbox.Source
 )
 
 func isCallStart(r *client.Record) bool {
@@ -105,9 +106,9 @@ func (w *worker) storedEffect() string {
 	return w.definition.firstNames.effect(deploy.Call, w.effect.Name)
 }
 
-// unrecordedWriter returns "" for a KeyedByStream call and for a plain Effect, whose keys do not depend on a fold.
+// unrecordedWriter returns "" for a NewCall, a KeyedByStream call and a plain Effect, whose keys do not depend on a fold.
 func (w *worker) unrecordedWriter(tx *state.Tx, stream string) string {
-	if !w.effect.ownIDs {
+	if !w.effect.ownIDs || w.effect.queuedOf != nil {
 		return ""
 	}
 	return unrecordedWriter(tx, stream, w.storedEffect())

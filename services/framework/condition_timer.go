@@ -168,6 +168,9 @@ func (c *Core) Timers(tx *state.Tx) iter.Seq[Input] {
 	for _, s := range c.definition.timers {
 		all = mergeByTime(all, s.inputs(tx))
 	}
+	for _, n := range c.definition.outboxTimers {
+		all = mergeByTime(all, n.dueInputs(tx))
+	}
 	return all
 }
 

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
@@ -30,6 +32,7 @@ type Core struct {
 	decoders   map[string]event.Decoder
 	openErr    error  // from NewCore; every fold and decision fails with it
 	outdated   bool   // see Outdated
+	unmarked   bool   // version 0.6 may have folded the state; see outboxMark
 	foldID     string // stands for the declarations and the version in the attribute "effects"
 
 	names     map[reaction]string // stand for the reactions in the topic of the routes
@@ -119,7 +122,8 @@ type Draft struct {
 
 // A Verdict is one input's part of a Draft.
 type Verdict struct {
-	// Events is the number of the input's events. They follow those of the inputs before it.
+	// Events is the number of the input's events. They follow those of the inputs before it. A record that
+	// starts or ends calls and timers counts as one.
 	Events int
 	// Duplicate says that the input has already taken effect, in the log or earlier in the draft, or
 	// that the stream has read past it.
@@ -170,39 +174,50 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		}
 		if decision.Aside != "" {
 			draft.Rejected = append(draft.Rejected, c.rejection(in, decision.Aside))
-			draft.Verdicts[i].Refusal = decision.Aside
-			continue
+			draft.Verdicts[i].Refusal, decision.Events = decision.Aside, nil
 		}
-		draft.Verdicts[i].Events = len(decision.Events)
+		draft.Verdicts[i].Events = len(decision.Events) + min(1, len(decision.changes))
 		if cause.Origin == commandOrigin {
 			draft.Verdicts[i].Returned = decision.returned
 		}
-		if remembered && len(decision.Events) > 0 {
+		if remembered && draft.Verdicts[i].Events > 0 {
 			if tx.HasCauseID(stream, in.ID) { // The events' ids must differ from those of that input.
 				seed = cause.Origin + "\x00" + seed
 			}
 			tx.PutCause(cause, now)
 		}
-		for ordinal, data := range decision.Events {
+		// The record with the changes has the ordinal -1. It comes first, so that the watermarks are on an event
+		// if there is one, where version 0.6 reads them too.
+		for ordinal := -min(1, len(decision.changes)); ordinal < len(decision.Events); ordinal++ {
+			var e event.StoredEvent
+			if ordinal >= 0 {
+				e = c.draftEvent(in, stream, event.ID(c.definition.StoredName(), seed, ordinal), decision.Events[ordinal])
+			} else {
+				e, err = c.draftOutboxRecord(in, stream, seed, decision.changes)
+			}
 			version++
-			e := c.draftEvent(in, stream, event.ID(c.definition.StoredName(), seed, ordinal), data)
 			e.Version, e.Time = version, now.UTC()
-			wire, err := Encode(&e)
-			if err != nil {
+			wire, encodeErr := Encode(&e)
+			if err = cmp.Or(err, encodeErr); err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
 			if remembered {
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: originAttribute, Value: cause.Origin})
 			}
-			if result := draft.Verdicts[i].Returned; result != "" && ordinal == 0 {
+			if result := draft.Verdicts[i].Returned; result != "" && ordinal == min(0, len(decision.Events)-1) {
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: resultAttribute, Value: result})
 				commandResults.Put(tx, result, stream, in.ID)
 			}
 			// The next input sees the result of this one. The transaction is discarded at the end.
-			if err := c.apply(tx, e); err != nil {
+			if ordinal >= 0 {
+				err = c.apply(tx, e)
+			} else if i < len(inputs)-1 {
+				outbox.Apply(tx, &e, decision.changes)
+			}
+			if err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
-			if folded, ok := data.(*encoded); ok && folded.journal != nil {
+			if folded, ok := e.Data.(*encoded); ok && folded.journal != nil {
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: c.encodeJournal(e.ID, folded.journal)})
 			}
 			draft.Events = append(draft.Events, wire)

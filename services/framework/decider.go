@@ -27,6 +27,8 @@ type Decider struct {
 	eventOf   func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
 	events    []event.Event
 	err       error // the first error of Append or Open, which counts even if the handler drops it
+
+	outboxDecision
 }
 
 // Stream returns the id of the stream that is decided on.
@@ -42,8 +44,8 @@ func (d *Decider) Exists() bool { return d.exists }
 func (d *Decider) Now() time.Time { return d.now }
 
 // InputID returns the id that the writer gave the event to which the handler reacts, or one that is
-// derived from the record's position if it has none. For a command it is the Idempotency-Key. For a timer
-// it is the id of the event that set it, and for a response that of the call. It is the same in every run of the handler.
+// derived from the record's position if it has none. For a command it is the Idempotency-Key. For a response or
+// a timer it is the key, or the id of the event that set a Timer or a Timeout. It is the same in every run of the handler.
 func (d *Decider) InputID() string { return d.inputID }
 
 // InputTime returns the time of the event to which the handler reacts, in UTC. Unlike Now, it does not
@@ -105,13 +107,13 @@ func (d *Decider) decision(err error) (Decision, error) {
 		// Only the text is kept, or the session could take the error for one of the log and retry.
 		return Decision{}, errors.New(err.Error())
 	}
-	return Decision{Events: d.events, returned: d.returned}, nil
+	return Decision{Events: d.events, returned: d.returned, changes: d.changes}, nil
 }
 
 type refusalError string
 
 func (r refusalError) Error() string { return "refused: " + string(r) }
 
-// Refuse returns the error with which a handler refuses its input. Nothing is appended, and the
+// Refuse returns the error with which a handler refuses its input. Nothing is appended or started, and the
 // sender of a command gets the reason in Result.Refusal. An empty reason becomes "refused".
 func Refuse(reason string) error { return refusalError(cmp.Or(reason, "refused")) }

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
@@ -64,6 +65,8 @@ type Definition struct {
 	divided   bool // see Entity.Divide
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
+	// outbox has the names of NewCall and NewTimer, and outboxTimers only the latter.
+	outbox, outboxTimers []*outboxName
 	// foldFor returns a Fold that shows its calls and timers to an observer. It is nil except for an entity.
 	foldFor func(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error
 
@@ -130,7 +133,8 @@ type Decision struct {
 	// release; use Reject.
 	Aside string
 
-	returned string // the JSON of Decider.Return, or ""
+	returned string          // the JSON of Decider.Return, or ""
+	changes  []outbox.Change // even a rejection has one if it ends a call or a timer
 }
 
 // NoEvents is the decision to append nothing.
@@ -196,6 +200,8 @@ type Effect struct {
 	ownIDs bool
 	// pendingOf, if set, returns the intent of one stream, which only that stream's events change.
 	pendingOf func(tx *state.Tx, stream string) (Intent, bool)
+	// queuedOf is set for a NewCall. It returns the number of a stream's calls that wait for its intent.
+	queuedOf func(tx *state.Tx, stream string) int
 	// withKeys returns a Call that decrypts its request with the keys.
 	withKeys    func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
 	withSender  func(send any) (Effect, error)

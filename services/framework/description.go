@@ -57,16 +57,38 @@ func (c *Entity[S]) describe() deploy.Description {
 	for _, t := range c.timers {
 		add(deploy.Timer, t.name, t.delay > 0)
 	}
+	var started map[string]string
+	for _, n := range c.outbox.names {
+		if _, isCondition := effects[n.kind][c.firstNames.of(n.kind, n.name)]; isCondition || started[n.stored()] != "" || c.hasCondition(n.kind, n.name) {
+			mistake("%s %q is declared twice, or its name still belongs to a renamed one: choose another name", n.kind.Word(), n.name)
+		}
+		if started == nil {
+			started = map[string]string{}
+		}
+		started[n.stored()] = cmp.Or(n.dataType, "{}")
+		delete(unused, deploy.Item{Kind: n.kind, Name: n.name})
+	}
 	for item := range unused {
 		mistake("Rename%s takes the first name and then the current one, but %q is not declared", item.Kind, item.Name)
 	}
+	isStarted := func(item deploy.Item) bool {
+		return (item.Kind == deploy.Call || item.Kind == deploy.Timer) && started[item.Kind.Effect(item.Name)] != ""
+	}
 	for _, item := range c.retired {
-		if _, found := effects[item.Kind][item.Name]; found || c.events[item.Event].Members.Has(item.Name) {
+		if _, found := effects[item.Kind][item.Name]; found || isStarted(item) || c.events[item.Event].Members.Has(item.Name) {
 			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
 		}
 	}
 	return deploy.Description{
 		Events: c.events, Calls: effects[deploy.Call], Timers: effects[deploy.Timer], Reads: c.reads, Retired: c.retired,
-		FromNow: c.effectNames(c.fromNow), Repeats: c.effectNames(c.repeats),
+		FromNow: c.effectNames(c.fromNow), Repeats: c.effectNames(c.repeats), Outbox: started,
 	}
+}
+
+// hasCondition reports whether Call, Timer or Timeout has declared a name.
+func (c *Entity[S]) hasCondition(kind deploy.Kind, name string) bool {
+	if kind == deploy.Call {
+		return c.callNamed(name) != nil
+	}
+	return slices.ContainsFunc(c.timers, func(t timer[S]) bool { return t.name == name })
 }

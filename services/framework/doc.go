@@ -4,6 +4,8 @@
 //   - [Command] decides on a request, and appends events or returns [Refuse].
 //   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
 //     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
+//   - [NewCall] declares an external call, and [NewTimer] a timer. A handler starts one much as it appends
+//     an event, and the log remembers it until its own handler has decided on the response or at the due time.
 //
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so
@@ -11,13 +13,14 @@
 //
 // A changed release is checked against the earlier ones and the stored events. It exits if it would
 // repeat an effect or misread events, and names the line that declares the intent, such as
-// [Entity.RenamedFrom] or [Entity.FromNowOn].
+// [Entity.RenamedFrom] or [Entity.RetireCall].
 //
 // Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
 // the state. [Decider.Open], calls and the routes of [Main] decrypt them.
 //
 // # Calls and timers from conditions
 //
+// Existing services may derive calls and timers from their state. New ones should use [NewCall] and [NewTimer].
 // [Call] makes an external call while the state asks for it, and decides on the response. [OnLate] gets a response
 // that the state no longer asks for. [Timer] decides at a time that is a function of the state, and [Timeout] when a
 // state has lasted too long. Events record the keys and outcomes of these calls and timers, and every later fold keeps them.
@@ -41,7 +44,7 @@
 //     was refused or changed nothing is not decided on again.
 //
 // State and checkpoint change atomically. A stream's events are those of a run that decides on each input once, in partition order.
-// An external call is made at least once, after its intent is in the log, with the stream as its idempotency key. Folds cannot make
+// An external call is made at least once, after its intent is in the log, and always with the same idempotency key. Folds cannot make
 // calls. The inputs in memory are bounded in number and bytes. A service starts to decide when it has folded its topic up to the end
 // that the topic had at the start.
 //

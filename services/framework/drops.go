@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
@@ -85,6 +86,10 @@ func (s *localStore) drop(ctx context.Context, match func(*state.Parked) bool) (
 		}
 	}
 	for p := range allParked(tx, state.ParkedEvents) {
+		// Dropping a stream's events must neither lose the start of a call nor bring back one that has ended.
+		if p.Reason == "" && outbox.IsRecord(new(p.Record())) {
+			continue
+		}
 		if _, asInput := chosen[p.RecordPosition]; asInput || match(&p) {
 			chosen[p.RecordPosition] = s.shared.eventDrop(p.RecordPosition)
 		}

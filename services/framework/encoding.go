@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
@@ -28,7 +29,11 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		return e, nil
 	}
 	if isCallStart(r) {
-		c.decodeCallStart(&e, r)
+		if outbox.IsRecord(r) {
+			c.decodeOutboxRecord(&e, r)
+		} else {
+			c.decodeCallStart(&e, r)
+		}
 		return e, nil
 	}
 	var err error

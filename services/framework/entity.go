@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
@@ -21,8 +22,8 @@ import (
 const entityPartitions = 6
 
 // An Entity is a service whose topic has one stream per id, each folded into a state of type S.
-// Declare its parts with Event, Command, On, Timer and Call before it runs. These functions panic
-// on a wrong declaration.
+// Declare its parts with Event, Command, On, NewCall and NewTimer before it runs. These functions
+// panic on a wrong declaration.
 type Entity[S any] struct {
 	name       string // in the log
 	renamed    string // the name in URLs after RenamedFrom, or ""
@@ -40,6 +41,7 @@ type Entity[S any] struct {
 	tables     []string // the names of the Rows
 	timers     []timer[S]
 	calls      []call[S]
+	outbox     outboxDeclarations[S]
 	personal   personalTypes
 	starts     map[reaction]time.Time
 	rules      map[reaction]routing.Rule
@@ -205,6 +207,7 @@ func (c *Entity[S]) Definition() Definition {
 		call.effect.handlesLate = call.late != nil
 		d.Effects = append(d.Effects, call.effect)
 	}
+	c.outbox.addTo(&d)
 	return d
 }
 
@@ -238,6 +241,9 @@ func (c *Entity[S]) fold(j *journal, e *event.StoredEvent) (err error) {
 			d.journal = []byte{} // That no call is wanted is worth recording too.
 		}
 	case unread:
+		if d == outbox.Type && e.Causation != "" {
+			return outbox.Fold(j.tx, e)
+		}
 		if d == callStartedType {
 			return c.foldCallStart(j, e)
 		}
@@ -287,12 +293,21 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	row, exists := c.rows.Get(tx, stream)
 	d := &Decider{ctx: ctx, keys: keys, tx: tx, key: in.Stream, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
 	d.inputID, d.inputTime = inputID(&in), in.Time
+	if len(c.outbox.names) > 0 {
+		c.beginOutbox(d, &in, n.value)
+	}
 	switch value := n.value.(type) {
 	case handler[S]:
 		return d.decision(value(d, row.State))
 	case callResponse:
+		if call := c.outbox.call(value.name); call != nil {
+			return call.respond(d, row.State, value, in.ID)
+		}
 		return d.decision(c.respond(d, &row, value, in.ID))
 	case dueTimer:
+		if timer := c.outbox.timer(value.name); timer != nil {
+			return timer.fire(d, row.State, in.ID)
+		}
 		return d.decision(c.fire(d, &row, value.name, in.ID))
 	}
 	return Decision{}, fmt.Errorf("%s is not an input of %s: make commands with NewCommand", in.Type, c.name)

@@ -181,7 +181,7 @@ func (c *Core) apply(tx *state.Tx, e event.StoredEvent) (err error) {
 	switch {
 	case c.isErased(tx, e.Topic, e.Stream):
 	case c.definition.endsStream(&e):
-		c.erase(tx, e.Topic, e.Stream)
+		c.eraseStream(tx, &e)
 	case !isRemoval(&e):
 		err = c.definition.Fold(tx, e)
 	}

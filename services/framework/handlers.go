@@ -22,5 +22,8 @@ func (d *Definition) TimerNames() (names []string) {
 	for _, t := range d.timers {
 		names = append(names, t.name)
 	}
+	for _, t := range d.outboxTimers {
+		names = append(names, t.name)
+	}
 	return names
 }

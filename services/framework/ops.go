@@ -135,6 +135,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.FailingTimers = failing.count
 		status.addDetail("timer %s fails and is retried; the service's log says why", failing.name)
 	}
+	current.stranded.addTo(&status, s.config.Now())
 	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
 		status.addDetail("%s", *warning)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -70,7 +71,7 @@ func (p *personalTypes) exposes(r *client.Record) bool {
 func (c *Core) newParked(r *client.Record, version int64, reason string) state.Parked {
 	p := state.NewParked(r, version, reason)
 	d := &c.definition
-	if p.Withheld = d.personal.exposes(r) || d.personal.used && (d.sources.skips(r) || d.trusted[r.Topic].skips(r)); p.Withheld {
+	if p.Withheld = d.personal.exposes(r) || d.personal.used && (d.sources.skips(r) || d.trusted[r.Topic].skips(r)) && !outbox.IsRecord(r); p.Withheld {
 		p.Value = nil
 	}
 	return p

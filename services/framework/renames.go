@@ -62,15 +62,16 @@ func (f firstNames) add(kind deploy.Kind, first, name string) {
 // deriving from that name, so the line must stay for good.
 func (c *Entity[S]) RenameCall(first, name string) { c.firstNames.add(deploy.Call, first, name) }
 
-// RenameTimer is RenameCall for a Timer or a Timeout. One that has fired does not fire again.
+// RenameTimer is RenameCall for a timer. One that has fired does not fire again.
 func (c *Entity[S]) RenameTimer(first, name string) { c.firstNames.add(deploy.Timer, first, name) }
 
-// RetireCall says that a call was removed and not renamed. A release needs it to add another call.
+// RetireCall says that a call was removed and not renamed. Its pending calls are never sent, unless a later release
+// declares it again. A release needs it to remove a NewCall that is pending, or to replace a Call by another one.
 func (c *Entity[S]) RetireCall(name string) {
 	c.retired = append(c.retired, deploy.Item{Kind: deploy.Call, Name: name})
 }
 
-// RetireTimer is RetireCall for a Timer or a Timeout.
+// RetireTimer is RetireCall for a timer.
 func (c *Entity[S]) RetireTimer(name string) {
 	c.retired = append(c.retired, deploy.Item{Kind: deploy.Timer, Name: name})
 }

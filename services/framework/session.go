@@ -40,6 +40,7 @@ type session struct {
 	inputs    *inputLoop
 	member    *groupMember
 	division  *division // nil unless the entity is divided
+	stranded  *strandedWatch
 	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
@@ -90,6 +91,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
+		stranded: &strandedWatch{env: e, shared: shared, owner: owner},
 	}
 }
 
@@ -169,10 +171,10 @@ func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
 	return await(ctx, end)
 }
 
-// maintain applies the drops of other instances and saves the progress, until ctx ends.
+// maintain applies the drops of other instances, looks for stranded calls and saves the progress, until ctx ends.
 func (s *session) maintain(ctx context.Context) error {
 	return every(ctx, publishPeriod, func() error {
-		if err := s.store.tend(ctx); err != nil {
+		if err := errors.Join(s.store.tend(ctx), s.stranded.search()); err != nil {
 			return err
 		}
 		return s.owner.saveProgress(ctx)

@@ -68,11 +68,18 @@ func isMarshaler(t reflect.Type) bool {
 // knows no shapes leaves the causes incomplete, so its folds are noticed too.
 func (c *Core) checkShape() error {
 	tx := c.database.Begin()
-	release, stored, folded := c.definition.describe(), tx.Shape(), tx.Folded()
+	release, folded := c.definition.describe(), tx.Folded()
+	stored, isMarked := unmarkShape(tx.Shape())
+	c.unmarked = len(folded) > 0 && !isMarked && c.definition.foldFor != nil
 	c.outdated = len(folded) > 0 && (!release.Fits(stored) || release.Rows != "" && !tx.CausesComplete().Includes(folded))
-	// A shape of version 0.4 stays while it fits, so that a rollback keeps the state too.
-	if len(folded) == 0 || !c.outdated && stored != release.Rows {
+	c.outdated = c.outdated || c.unmarked && len(release.Outbox) > 0
+	switch {
+	case len(folded) > 0 && (c.outdated || stored == release.Rows):
+		// A shape of version 0.4 stays while it fits, so that a rollback keeps the state too.
+	case c.unmarked: // Only the session knows whether an earlier release has had an outbox.
 		tx.SetShape(release.Shape())
+	default:
+		tx.SetShape(markShape(release.Shape()))
 	}
 	return tx.Commit()
 }
@@ -88,8 +95,14 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 	defer tx.Discard()
 	// A shape that fits but differs is one of version 0.4, which says nothing about the events.
 	shape := s.release.Release.Shape()
-	if !s.core.outdated && (tx.Shape() == shape || s.release.FoldsAsEver()) {
-		return nil
+	stored, _ := unmarkShape(tx.Shape())
+	mayLackOutbox := s.core.unmarked && s.release.HasHadOutbox()
+	if !s.core.outdated && !mayLackOutbox && (stored == shape || s.release.FoldsAsEver()) {
+		if !s.core.unmarked {
+			return nil
+		}
+		tx.SetShape(markShape(stored))
+		return tx.Commit()
 	}
 	start, err := s.topics.awaitStartOffsets(ctx, d.foldedTopics())
 	if err != nil {
@@ -107,7 +120,10 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 		tx.Discard()
 		return errors.Join(errRefold, database.Discard())
 	case !d.hasIndexes && (tx.Shape() == "" || deploy.ParseShape(tx.Shape()).Rows == d.shape): // The rows can still be read.
-		tx.SetShape(shape)
+		if mayLackOutbox {
+			s.logger.Warn("the state cannot be folded again without the oldest events, so it lacks any call or timer that was started while version 0.6 had it", "service", d.Name)
+		}
+		tx.SetShape(markShape(shape))
 		return errors.Join(tx.Commit(), s.core.recoverParked())
 	}
 	return fmt.Errorf("%s: the state's types have changed, but it cannot be folded again without the oldest events (the log starts at %s): keep the types of the previous version", d.Name, start)

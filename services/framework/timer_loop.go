@@ -93,6 +93,12 @@ func (a *alarm) remaining(now time.Time) time.Duration {
 
 // touch advances the alarm to the timers that folded records have set.
 func (l *timerLoop) touch(records []client.Record) {
+	if len(l.definition.outboxTimers) > 0 {
+		l.touchOutbox(records)
+	}
+	if len(l.definition.timers) == 0 {
+		return
+	}
 	tx := l.core.Database().Begin()
 	defer tx.Discard() // The next fold of an unreadable row reports it.
 	horizon := l.now().Add(fullScanPeriod)

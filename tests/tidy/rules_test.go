@@ -106,6 +106,7 @@ var layers = map[string][]string{
 	"services/framework/internal/survey": {
 		"client", "services/event", "services/state",
 		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/progress",
+		"services/framework/internal/outbox",
 	},
 	"services/framework/internal/cli": {
 		"client", "services/state", "services/web", "services/framework/internal/survey",

@@ -76,7 +76,7 @@ func (w *World) respond(s step) {
 		return
 	}
 	isWanted := slices.ContainsFunc(w.pending(r.caller, w.coreFor(r.caller, r.stream), r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
-	if isWanted {
+	if isWanted = isWanted || r.caller.version.isStarted(r.effect.Name); isWanted { // The handler also gets those of cancelled calls.
 		w.coverage.reach(r.caller.service, "Call", "", r.effect.Name)
 	} else if !slices.ContainsFunc(r.caller.service.decisions[r.decided], hasEvents) {
 		w.coverage.reach(r.caller.service, "OnLate", "", r.effect.Name)
@@ -95,7 +95,7 @@ func (w *World) loseResponse(s step) {
 // firing names a timer together with the state of its stream. A handler that has done nothing is not
 // asked again until that changes.
 func (w *World) firing(s *duty, in *framework.Input) string {
-	return fmt.Sprintln(s.owner.version == s.newest(), in.Type, in.Stream, w.lengths[state.Stream{Topic: s.owner.version.Topic, Key: in.Stream}])
+	return fmt.Sprintln(s.owner.version == s.newest(), in.Type, in.ID, in.Stream, w.lengths[state.Stream{Topic: s.owner.version.Topic, Key: in.Stream}])
 }
 
 // nextTimer returns the earliest timer of all services.

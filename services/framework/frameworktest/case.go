@@ -62,7 +62,8 @@ func (c *Case) At(now time.Time) *Case {
 }
 
 // Given puts events into a stream of the entity, without a decision. Give a read model its events
-// with WhenEvent. To FromNowOn, these events are the past.
+// with WhenEvent. Only a decision starts a call or a timer, so use When for those.
+// To FromNowOn, these events are the past.
 func (c *Case) Given(stream string, events ...any) *Case {
 	c.t.Helper()
 	var drafts []client.Event
@@ -117,8 +118,9 @@ func (c *Case) WhenTimePasses(d time.Duration) *Case {
 	return c.step(func(r *run) error { return r.fireTimers(from, c.now) })
 }
 
-// WhenCalled makes the pending external calls and decides on their responses. The function that
-// sends a call runs several times with the same key, as it may in production.
+// WhenCalled makes the external calls that are pending, and decides on their responses. Calls that
+// those decisions start stay pending. The function that sends a call runs several times with the
+// same key, as it may in production.
 func (c *Case) WhenCalled() *Case {
 	c.t.Helper()
 	return c.step(func(r *run) error { return r.call(c.t.Context(), c.now) })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -32,9 +32,10 @@ type run struct {
 	mode       mode
 	definition framework.Definition
 	core       *framework.Core
-	log        []client.Record  // the records of the folded topics
-	next       map[string]int64 // the next offset of each topic
-	effective  []delivery       // the inputs that led to events
+	log        []client.Record   // the records of the folded topics
+	next       map[string]int64  // the next offset of each topic
+	effective  []delivery        // the inputs that led to events
+	responses  []framework.Input // that have not been decided on
 
 	// The outcome of the last step.
 	appended, refusals []string
@@ -136,7 +137,9 @@ func (r *run) append(stream string, events []client.Event) error {
 		if err := r.fold(storedRecord(r.definition.Topic, stream, &e)); err != nil {
 			return err
 		}
-		r.appended = append(r.appended, e.Type+" "+string(e.Data))
+		if e.Type != outbox.Type {
+			r.appended = append(r.appended, e.Type+" "+string(e.Data))
+		}
 	}
 	return nil
 }
@@ -217,18 +220,14 @@ func (r *run) nextTimer(fired map[string]bool) (framework.Input, bool, error) {
 
 // call makes the calls that are pending at the start of the step.
 func (r *run) call(ctx context.Context, now time.Time) error {
-	tx := r.core.Database().Begin()
-	defer tx.Discard()
-	for _, effect := range r.definition.Effects {
-		for _, intent := range effect.Pending(tx, "", math.MaxInt) {
-			outcome, err := effect.Call(ctx, intent)
-			if err != nil {
-				return err
-			}
-			if err := r.submit(effect.Input(intent, outcome), now); err != nil {
-				return err
-			}
+	queued := r.queuedKeys()
+	for isChosen := func(framework.Intent) bool { return true }; ; {
+		if err := r.send(ctx, isChosen); err != nil || len(r.responses) == 0 {
+			return errors.Join(r.respond(now), err)
 		}
+		if err := r.respond(now); err != nil {
+			return err
+		}
+		isChosen = func(next framework.Intent) bool { return queued[next.Cause.ID] }
 	}
-	return tx.Err()
 }

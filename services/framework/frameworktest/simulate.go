@@ -24,7 +24,7 @@ type System struct {
 	Given []Input
 	// Generate draws one input.
 	Generate func(t *rapid.T) Input
-	// Calls has a stand-in for each framework.Call. The simulation makes no real calls.
+	// Calls has a stand-in for each framework.NewCall and framework.Call. The simulation makes no real calls.
 	Calls []Responder
 	// Invariant is checked at the end of a run, when all inputs, calls and timers are done.
 	Invariant func(w *World) error
@@ -55,7 +55,7 @@ type Responder struct {
 	sender          func(seed uint64) any
 }
 
-// StandIn replaces the other side of a component's Call. It takes its choices from random, so that a
+// StandIn replaces the other side of a component's call. It takes its choices from random, so that a
 // run can be repeated. As the real side must, it acts once: after its first response without an
 // error, the simulation repeats that response for the same key and request.
 func StandIn[Q, R any](component, call string, respond func(random *rand.Rand, key string, request Q) (R, error)) Responder {

@@ -180,7 +180,8 @@ func (w *World) service(name string) *service {
 // Now returns the simulated time, which begins at Start.
 func (w *World) Now() time.Time { return w.now }
 
-// Records returns the records of a topic in the order of their appends.
+// Records returns the records of a topic in the order of their appends. Those that start and end calls
+// and timers are among them, with the source "/stela".
 func (w *World) Records(topic string) []client.Record {
 	return slices.DeleteFunc(slices.Clone(w.records), func(r client.Record) bool { return r.Topic != topic })
 }

@@ -69,7 +69,13 @@ func PrintPlan(ctx context.Context, out io.Writer, s *survey.Survey) error {
 
 // rollbackLimit returns when a finding of the previous release will hold.
 func rollbackLimit(f deploy.Finding) string {
-	switch p := f.If; {
+	switch p, item := f.If, deploy.ParseEffect(f.If.Effect); {
+	case p.Fact == deploy.Pending:
+		return fmt.Sprintf("the previous release does not declare %s %s, so a return would strand any that are pending", item.Kind.Word(), item.Name)
+	case p.Fact == deploy.Unfit:
+		return fmt.Sprintf("the previous release cannot start while a pending %s %s does not fit its Go type", item.Kind.Word(), item.Name)
+	case p.Fact == deploy.Withdrawn:
+		return fmt.Sprintf("the previous release cannot start while %s %s is pending", item.Kind.Word(), item.Name)
 	case p.Effect != "":
 		return "the previous release cannot start once it would make past calls again, such as " + p.Effect
 	case p.Unreadable:

@@ -125,6 +125,7 @@ func (c *comparison) comparePast() {
 	c.compareEvents()
 	c.compareEffects(Call, "calls in flight would be repeated under new keys")
 	c.compareEffects(Timer, "timers that have fired could fire again")
+	c.compareOutbox()
 	c.compareReads()
 	old, now := c.latest(), c.Release
 	switch reason := now.refoldReason(old); {
@@ -190,7 +191,10 @@ func Rollback(p Program) (results []Findings, found bool) {
 			c.compareEvents()
 			results[i] = c.findings
 		}
-		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool { return f.Verdict != Rejected || f.If != nil && f.If.Fact == RepeatsUnmatched })
+		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool {
+			isOfOlderRelease := f.If != nil && f.If.Fact == Pending && !has(p.Components[i].Release.Outbox, f.If.Effect)
+			return f.Verdict != Rejected || f.If != nil && f.If.Fact == RepeatsUnmatched || isOfOlderRelease
+		})
 	}
 	return results, found
 }

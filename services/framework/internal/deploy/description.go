@@ -36,6 +36,8 @@ type Description struct {
 	// FromNow and Repeats have the effects, such as "call:charge", with FromNowOn and with AllowRepeat.
 	FromNow []string `json:"fromNow,omitempty"`
 	Repeats []string `json:"repeats,omitempty"`
+	// Outbox has the effects of NewCall and NewTimer, each with a text that changes with the type of its request or payload.
+	Outbox map[string]string `json:"outbox,omitempty"`
 
 	// partial says that the release has recorded no description, so this one is pieced together.
 	partial bool

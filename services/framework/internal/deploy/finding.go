@@ -100,6 +100,10 @@ const (
 	Differs
 	// Parked counts the events that the replay cannot fold. It has no Effect.
 	Parked
+	// Pending counts the calls or timers that handlers have started, and that have neither ended nor been cancelled.
+	Pending
+	// Unfit counts those of Pending whose request or payload does not fit the release's type.
+	Unfit
 )
 
 // A Probe counts stored events of one type, or a Fact. For a reaction, the events are those that it has yet to read.

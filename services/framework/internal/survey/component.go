@@ -28,6 +28,8 @@ type Component struct {
 	// Decoder returns the function with which the release reads the records of a topic. That returns false for a record
 	// which is no event to the release, such as a foreign one or a marker.
 	Decoder func(topic string) func(client.Record) (Event, bool)
+	// Fits reports whether the release can read a request or a payload of an effect in its outbox.
+	Fits func(effect string, data []byte) bool
 	// Replay folds one partition of the component's own topic, and adds the facts that it finds to the probes.
 	Replay func(Partition, []*deploy.Probe) error
 }

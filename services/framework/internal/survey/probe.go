@@ -78,7 +78,9 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 		inspection: n, topicID: retained.id, newest: map[string]client.Record{}, waiting: map[string]client.Offsets{},
 		decode: n.component.Decoder(topic),
 	}
-	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 })
+	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 || isAboutOutbox(p) })
+	started := outboxProbes{fits: n.component.Fits, matches: map[string]map[string][]*deploy.Probe{}}
+	started.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return !isAboutOutbox(p) })
 	events.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact != 0 })
 	if topic != n.component.Release.Topic && n.component.Release.Topic != "" {
 		retained.start = events.beginReactions(topic, retained)
@@ -93,7 +95,7 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 		one.start.Set(topic, int32(i), retained.start.Offset(topic, int32(i)))
 		one.end.Set(topic, int32(i), end)
 		read := func(visit func(*client.Record) error) error {
-			return n.scan(ctx, one, report, func(r *client.Record) error { events.visit(r); return visit(r) })
+			return n.scan(ctx, one, report, func(r *client.Record) error { events.visit(r); started.visit(r); return visit(r) })
 		}
 		if len(facts) > 0 && end > 0 {
 			err = n.replay(one, read, facts)
@@ -103,6 +105,7 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 		if err != nil {
 			return isPartial, err
 		}
+		started.count()
 	}
 	for _, r := range events.newest {
 		events.match(&r, func(p *deploy.Probe) bool { return p.Newest && !events.isWaiting(p.Type, &r) })

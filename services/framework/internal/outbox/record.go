@@ -1,0 +1,70 @@
+package outbox
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/fastjson"
+)
+
+// All records have this type and source, whatever they change, because version 0.6 skips no others in every
+// role. It would pass another source to OnForeign, and park another type.
+const (
+	Type   = "stela.call.started"
+	Source = "/stela"
+)
+
+// IsRecord reports whether a record has changes. The start record of a condition's call has the same type, but no cause.
+func IsRecord(r *client.Record) bool {
+	if eventType, _ := r.Header(event.HeaderType); string(eventType) != Type {
+		return false
+	}
+	source, _ := r.Header(event.HeaderSource)
+	cause, _ := r.Header(event.HeaderCausation)
+	return string(source) == Source && len(cause) > 0
+}
+
+// An Op is what a change does.
+type Op string
+
+// A change other than Start has no effect unless its key is pending.
+const (
+	Start  Op = "start"
+	Move   Op = "move" // only for a timer
+	Cancel Op = "cancel"
+	End    Op = "end" // the handler has decided on the response, or on the due timer
+)
+
+// A Change concerns one call or timer.
+type Change struct {
+	Op     Op              `json:"op"`
+	Effect string          `json:"effect"`
+	Key    string          `json:"key"`
+	Due    *time.Time      `json:"due,omitempty"`  // in the Start or Move of a timer
+	Data   json.RawMessage `json:"data,omitempty"` // the request or the payload, in a Start
+}
+
+type record struct {
+	Changes []Change `json:"changes"`
+}
+
+// Encode returns the value of a record.
+func Encode(changes []Change) ([]byte, error) { return fastjson.Marshal(&record{changes}) }
+
+// Decode returns the changes in a record's value. It rejects an operation of a later release.
+func Decode(value []byte) ([]Change, error) {
+	var r record
+	if err := fastjson.Unmarshal(value, &r); err != nil {
+		return nil, fmt.Errorf("parse %s: %w", Type, err)
+	}
+	for _, c := range r.Changes {
+		isKnown := c.Op == Start || c.Op == Cancel || c.Op == End || c.Op == Move && c.Due != nil
+		if !isKnown || c.Key == "" || c.Effect == "" {
+			return nil, fmt.Errorf("this release does not know the change %q of %q", c.Op, c.Effect)
+		}
+	}
+	return r.Changes, nil
+}

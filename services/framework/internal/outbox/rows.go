@@ -1,0 +1,192 @@
+package outbox
+
+import (
+	"encoding/json"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/state"
+)
+
+// After a rollback, version 0.6 has to find the stream of every row of a divided entity. The tables therefore
+// have names that it knows, with the stream where it expects it. No declared name starts with a dot or has a
+// colon, so these rows cannot be taken for those of Rows or of conditions.
+var (
+	entries = state.NewTable[Entry]("rows..outbox") // by stream and key
+	queues  = state.NewTable[Queue]("call")         // by effect and stream
+	alarms  = state.NewTable[Alarm]("timer")        // by effect, due time, number and stream
+)
+
+// An Entry is a pending call or timer.
+type Entry struct {
+	Effect string          `json:"effect"`
+	Key    string          `json:"key"`
+	Data   json.RawMessage `json:"data"`
+	Due    *time.Time      `json:"due,omitempty"` // nil for a call
+	// These two are those of the decision that has started it.
+	Correlation string `json:"correlation,omitempty"`
+	TraceParent string `json:"traceParent,omitempty"`
+
+	// Number ascends within the queue. Previous and Next are the keys of its neighbours there, or "".
+	Number   int64  `json:"number,omitempty"`
+	Previous string `json:"previous,omitempty"`
+	Next     string `json:"next,omitempty"`
+}
+
+// A Queue has the entries of one effect and stream in the order of their starts. It exists only while it has
+// some. The entries are linked, so that a change costs the same in a long queue and needs no scan.
+type Queue struct {
+	First   string `json:"first"`
+	Last    string `json:"last"`
+	Length  int    `json:"length"`
+	Started int64  `json:"started"` // the number of the next entry
+}
+
+// An Alarm is a timer in the index by due time.
+type Alarm struct {
+	Key         string    `json:"key"`
+	Due         time.Time `json:"due"`
+	Correlation string    `json:"correlation,omitempty"`
+	TraceParent string    `json:"traceParent,omitempty"`
+}
+
+// Fold applies the changes in a record's value.
+func Fold(tx *state.Tx, record *event.StoredEvent) error {
+	changes, err := Decode(record.Value)
+	Apply(tx, record, changes)
+	return err
+}
+
+// Apply is Fold for changes that are decoded.
+func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
+	for _, c := range changes {
+		switch e, isPending := entries.Get(tx, record.Stream, c.Key); {
+		case c.Op == Start && !isPending:
+			add(tx, record.Stream, &Entry{
+				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Correlation: record.Correlation, TraceParent: record.TraceParent,
+			})
+		case c.Op == Start || !isPending:
+		case c.Op == Move:
+			e.deleteAlarm(tx, record.Stream)
+			e.Due = c.Due
+			e.put(tx, record.Stream)
+		default:
+			remove(tx, record.Stream, &e)
+		}
+	}
+}
+
+func add(tx *state.Tx, stream string, e *Entry) {
+	q, found := queues.Get(tx, e.Effect, stream)
+	if found {
+		entries.Update(tx, func(last *Entry, _ bool) { last.Next = e.Key }, stream, q.Last)
+	} else {
+		q.First = e.Key
+	}
+	e.Previous, e.Number = q.Last, q.Started
+	e.put(tx, stream)
+	queues.Put(tx, Queue{First: q.First, Last: e.Key, Length: q.Length + 1, Started: q.Started + 1}, e.Effect, stream)
+}
+
+func remove(tx *state.Tx, stream string, e *Entry) {
+	entries.Delete(tx, stream, e.Key)
+	e.deleteAlarm(tx, stream)
+	if e.Previous == "" && e.Next == "" {
+		queues.Delete(tx, e.Effect, stream)
+		return
+	}
+	q, _ := queues.Get(tx, e.Effect, stream)
+	if e.Previous == "" {
+		q.First = e.Next
+	} else {
+		entries.Update(tx, func(previous *Entry, _ bool) { previous.Next = e.Next }, stream, e.Previous)
+	}
+	if e.Next == "" {
+		q.Last = e.Previous
+	} else {
+		entries.Update(tx, func(next *Entry, _ bool) { next.Previous = e.Previous }, stream, e.Next)
+	}
+	q.Length--
+	queues.Put(tx, q, e.Effect, stream)
+}
+
+func (e *Entry) put(tx *state.Tx, stream string) {
+	if entries.Put(tx, *e, stream, e.Key); e.Due != nil {
+		alarms.Put(tx, Alarm{e.Key, *e.Due, e.Correlation, e.TraceParent}, e.alarmKey(stream)...)
+	}
+}
+
+func (e *Entry) deleteAlarm(tx *state.Tx, stream string) {
+	if e.Due != nil {
+		alarms.Delete(tx, e.alarmKey(stream)...)
+	}
+}
+
+// alarmKey sorts a stream's timers with the same due time by their starts.
+func (e *Entry) alarmKey(stream string) []string {
+	return []string{e.Effect, e.Due.UTC().Format("2006-01-02T15:04:05.000000000Z"), fmt.Sprintf("%08x", e.Number), stream}
+}
+
+// Erase removes all that is pending in a stream.
+func Erase(tx *state.Tx, stream string) {
+	for e := range OfStream(tx, stream) {
+		entries.Delete(tx, stream, e.Key)
+		queues.Delete(tx, e.Effect, stream)
+		e.deleteAlarm(tx, stream)
+	}
+}
+
+// Get returns the entry with a key, and whether it is pending.
+func Get(tx *state.Tx, stream, key string) (Entry, bool) { return entries.Get(tx, stream, key) }
+
+// QueueOf returns a stream's queue, and whether it has entries.
+func QueueOf(tx *state.Tx, effect, stream string) (Queue, bool) {
+	return queues.Get(tx, effect, stream)
+}
+
+// Queued yields the entries of a stream's queue.
+func Queued(tx *state.Tx, effect, stream string) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		q, _ := queues.Get(tx, effect, stream)
+		for key := q.First; key != ""; {
+			e, found := entries.Get(tx, stream, key)
+			if !found || !yield(e) {
+				return
+			}
+			key = e.Next
+		}
+	}
+}
+
+// OfStream yields a stream's entries of all effects. It needs a scan.
+func OfStream(tx *state.Tx, stream string) iter.Seq[Entry] {
+	return func(yield func(Entry) bool) {
+		for _, e := range entries.Scan(tx, stream) {
+			if !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// Queues yields an effect's queues with their streams, in the order of the streams that come after one.
+func Queues(tx *state.Tx, effect, after string) iter.Seq2[string, Queue] {
+	return byStream(queues.ScanAfter(tx, []string{effect}, []string{after}))
+}
+
+// Alarms yields an effect's timers with their streams, earliest first.
+func Alarms(tx *state.Tx, effect string) iter.Seq2[string, Alarm] {
+	return byStream(alarms.Scan(tx, effect))
+}
+
+func byStream[V any](rows iter.Seq2[[]string, V]) iter.Seq2[string, V] {
+	return func(yield func(string, V) bool) {
+		for key, row := range rows {
+			if !yield(key[len(key)-1], row) {
+				return
+			}
+		}
+	}
+}
