@@ -58,7 +58,7 @@ func (c *Core) eraseStream(tx *state.Tx, e *event.StoredEvent) {
 
 // Version 0.6 skips the records of the outbox, so a state that it has folded may lack their rows. It rewrites the
 // shape of every state that it opens. A shape with this member therefore proves that it has not opened this one.
-const outboxMark = `,"outbox":true}`
+const outboxMark = `,"foldsOutbox":true}`
 
 // markShape adds the mark to the JSON of an entity's shape, and leaves any other shape as it is.
 func markShape(shape string) string {
