@@ -70,8 +70,12 @@ func (st *State) AcknowledgeWith(holder Holder, ack Ack, note Note) error {
 		case Renew:
 			st.renew(s)
 		case Unsent:
-			s.postponed, s.crashed = note.Delay > 0, s.crashed || note.Reason != ""
-			st.retryAfter(s, note.Delay)
+			if s.postponed = note.Delay > 0; note.Reason == "" {
+				st.retryAfter(s, note.Delay)
+				return
+			}
+			s.crashed = true
+			st.failUnless(true, s, note)
 		}
 	})
 	if ack.Outcome != Gap && int64(held) <= int64(ack.Last-ack.First) {

@@ -190,11 +190,11 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 		st.isolate(s, r, d)
 	}
 	n := len(d.Ranges)
-	adjacent := n > 0 && d.Ranges[n-1].Last+1 == s.first && d.Ranges[n-1].Deliveries == s.failures+1
+	adjacent := n > 0 && d.Ranges[n-1].Last+1 == s.first && d.Ranges[n-1].Deliveries == s.deliveries()+1
 	if adjacent {
 		d.Ranges[n-1].Last = s.last
 	} else {
-		d.Ranges = append(d.Ranges, Range{s.first, s.last, s.failures + 1})
+		d.Ranges = append(d.Ranges, Range{s.first, s.last, s.deliveries() + 1})
 	}
 	if !adjacent || s.key != 0 || previous.key != 0 || s.excuses != previous.excuses {
 		st.lock(s)

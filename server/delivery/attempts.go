@@ -6,18 +6,24 @@ import (
 )
 
 // A worker that crashes, closes or releases a batch fails all the records that it holds, although at
-// most one of them may be at fault. This file keeps the others from reaching the delivery limit.
+// most one of them may be at fault. As in Kafka, each of those deliveries uses an attempt. This file
+// keeps the other records from reaching the delivery limit: their last attempts are made one by one,
+// and are repeated if something else may have ended them.
 
-// maxExcuses is how often a last attempt may be repeated because something else may have ended it.
+// maxExcuses is how often an attempt may be repeated because something else may have ended it.
 // The bound ensures that a bad record is given up whatever its workers do.
 const maxExcuses = 5
+
+// deliveries returns how many deliveries of a span have ended. A repeated attempt is among them,
+// because a handler may have run, and the next one must be able to tell.
+func (s *span) deliveries() int32 { return s.failures + int32(s.excuses) }
 
 // company returns how many of the partition's records a response may have if it has one of a span.
 // The number shrinks with the attempts that are left. The last two are single if the limit allows it,
 // so that a record whose neighbours have used up the others still survives one mishap.
 func (st *State) company(s *span) int {
 	switch left := st.options.DeliveryLimit - int(s.failures); {
-	case s.crashed || s.failures > 0 && left <= 1:
+	case s.excuses > 0 || s.failures > 0 && left <= 1:
 		return 1
 	case s.failures < 2 || left > 4:
 		return MaxPending
@@ -31,7 +37,7 @@ func (st *State) isLast(s *span) bool { return int(s.failures)+1 >= st.options.D
 
 // isolate makes a single record the only one of its response.
 func (st *State) isolate(s *span, r *Request, d *Delivery) {
-	d.Isolated, d.Alone, d.Spare = true, s.crashed || s.suspect && st.isLast(s), s.excuses == 0 && !s.crashed
+	d.Isolated, d.Alone, d.Spare = true, s.crashed || s.suspect && st.isLast(s), s.excuses == 0
 	s.exposed = !r.Session && (r.Busy || !d.Alone)
 }
 
@@ -42,19 +48,17 @@ func (st *State) loseLock(s *span) {
 		return
 	}
 	s.suspect = true
-	if s.failures == 0 || !s.exposed || !st.excuse(s) {
-		st.fail(s, Note{})
-	}
+	st.failUnless(s.failures > 0 && s.exposed && st.isLast(s), s, Note{})
 }
 
-// excuse repeats a last attempt without counting it, and reports whether it could.
-func (st *State) excuse(s *span) bool {
-	if !st.isLast(s) || s.excuses >= maxExcuses {
-		return false
+// failUnless is fail, but repeats an excused attempt while the span has excuses left.
+func (st *State) failUnless(excused bool, s *span, note Note) {
+	if !excused || s.excuses >= maxExcuses {
+		st.fail(s, note)
+		return
 	}
 	s.excuses++
-	st.retry(s)
-	return true
+	st.retryAfter(s, note.Delay)
 }
 
 // fail counts a delivery that did not succeed.
@@ -99,23 +103,13 @@ func (st *State) ReleaseAll(holder Holder) {
 	}
 }
 
-// Leave ends the locks of a worker that closes in good order. That alone does not clear its records,
-// because a program that panics closes its client too. But if the worker was productive, which means
-// that it has accepted records, it has at most begun the first one and only fetched the others ahead.
-// Any worker may have closed before it looked at the first one, so the last of several attempts is excused.
+// Leave ends the locks of a worker that closes in good order. The deliveries count as failed, because a
+// program that throws an exception closes its client too. But a client also releases what it has merely
+// fetched ahead, so a last attempt is final only if the worker has had nothing else: it holds no other
+// record, and it was not productive, which means that it has accepted none.
 func (st *State) Leave(holder Holder, productive bool) {
-	held := st.heldBy(holder)
-	if len(held) == 0 {
-		return
-	}
-	if first := st.clip(held[0], held[0].first, held[0].first); !productive && first.failures == 0 || !st.excuse(first) {
-		st.fail(first, Note{})
-	}
+	records, _ := st.Holds(holder)
 	for _, s := range st.heldBy(holder) {
-		if productive || st.isLast(s) {
-			st.retry(s)
-		} else {
-			st.fail(s, Note{})
-		}
+		st.failUnless(st.isLast(s) && (productive || records > 1), s, Note{})
 	}
 }

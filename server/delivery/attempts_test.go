@@ -34,7 +34,8 @@ func TestCrashBesideOtherJobsIsExcused(t *testing.T) {
 		p.append(plain(1)...)
 		got := 0
 		for ; p.use().Status(p.end).Backlog > 0 && got < 20; got++ {
-			if d, err := p.use().Acquire(p, &Request{Holder: 1, MaxRecords: 1, Busy: c.busy}); err != nil || d.Alone != (got >= 2) || d.Spare != (got == 2) {
+			if d, err := p.use().Acquire(p, &Request{Holder: 1, MaxRecords: 1, Busy: c.busy}); err != nil || d.Alone != (got >= 2) || d.Spare != (got == 2) ||
+				d.Ranges[0].Deliveries != int32(got+1) {
 				t.Fatalf("%+v: delivery %d is %+v: %v", c, got+1, d, err)
 			}
 			if c.renews {
@@ -51,18 +52,75 @@ func TestCrashBesideOtherJobsIsExcused(t *testing.T) {
 	}
 }
 
-func TestOrderlyCloseCountsOnlyTheFirstRecord(t *testing.T) {
+func TestOrderlyCloseCountsForEveryRecord(t *testing.T) {
 	p := newPartition(t)
 	p.append(plain(5)...)
 	p.expect(1, 10, Range{0, 4, 1})
 	p.use().Leave(1, true)
-	p.expect(1, 10, Range{0, 0, 2}, Range{1, 4, 1})
+	p.expect(1, 10, Range{0, 4, 2})
 	p.use().Leave(1, false)
-	for i := range 1 + maxExcuses { // Even a worker that has done nothing may never have seen the record.
-		p.expect(1, 10, Range{0, 0, 3})
-		p.use().Leave(1, i == 0)
+	p.expect(1, 10, Range{0, 0, 3})
+	p.use().Leave(1, false)
+	p.expect(1, 10, Range{1, 1, 3})
+}
+
+func TestLastAttemptThatMayBeFetchedAheadIsRepeated(t *testing.T) {
+	p := newPartition(t)
+	p.extended, p.options.DeadLetterTopic = true, "dlq.t"
+	p.append(plain(1)...)
+	const most = 3 + maxExcuses
+	for i := range int32(most) {
+		p.expect(1, 10, Range{0, 0, i + 1})
+		p.use().Leave(1, true)
+		p.commit()
+		p.failOver()
 	}
-	p.expect(1, 10, Range{1, 4, 2})
+	if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, most}, OverLimit, ""}}) {
+		t.Errorf("dead: %v", got)
+	}
+}
+
+// The worker handles each response in order. At a bad job it closes without acknowledging that response.
+func TestLimitBoundsTheRestartsOfAClosingWorker(t *testing.T) {
+	const jobs = 100
+	// With fewer than four attempts, the worker is productive before the last one, which is then repeated.
+	for limit, want := range map[int]int{1: 3, 2: 3, 3: 4, 4: 4, 5: 5, 10: 10} {
+		for _, bad := range []record.Offset{0, 47, jobs - 1} {
+			p := newPartition(t)
+			p.options.DeliveryLimit = limit
+			p.append(plain(jobs)...)
+			restarts, productive, runs := 0, false, [jobs]int32{}
+			for got := p.acquire(1, 500); len(got) > 0; got = p.acquire(1, 500) {
+				for _, r := range got {
+					for offset := r.First; offset <= r.Last; offset++ {
+						if runs[offset]++; r.Deliveries != runs[offset] || int(r.Deliveries) > want {
+							t.Fatalf("limit %d: delivery %d of job %d has the count %d", limit, runs[offset], offset, r.Deliveries)
+						}
+					}
+				}
+				if got[0].First <= bad && bad <= got[len(got)-1].Last {
+					p.use().Leave(1, productive)
+					restarts, productive = restarts+1, false
+					continue
+				}
+				p.acknowledge(1, got[0].First, got[len(got)-1].Last, Accept)
+				productive = true
+			}
+			if got := p.use().Status(p.end); restarts < limit || restarts > want || got.Accepted != jobs-1 || got.Failed != 1 {
+				t.Errorf("limit %d, bad job %d: %d restarts, %+v", limit, bad, restarts, got)
+			}
+		}
+	}
+}
+
+func TestReportedCrashesAreBounded(t *testing.T) {
+	p := newPartition(t)
+	p.append(plain(1)...)
+	for i := range int32(3 + maxExcuses) {
+		p.expect(1, 10, Range{0, 0, i + 1})
+		p.use().AcknowledgeWith(1, Ack{0, 0, Unsent}, Note{Reason: "killed"})
+	}
+	p.expect(1, 10)
 }
 
 func TestNotesAndLocksAreStoredFromTheirLevelOn(t *testing.T) {

@@ -42,7 +42,7 @@ func (st *State) Dead(records int) (list []Dead) {
 	var taken []*span
 	for s := st.top(dead); s != nil && records > 0; s = st.top(dead) {
 		last := min(s.last, s.first+record.Offset(records)-1)
-		list, records = append(list, Dead{Range{s.first, last, s.failures}, s.cause, s.reason}), records-s.size()
+		list, records = append(list, Dead{Range{s.first, last, s.deliveries()}, s.cause, s.reason}), records-s.size()
 		taken = append(taken, heap.Pop(&st.heaps[dead]).(*span))
 	}
 	for _, s := range taken {

@@ -29,7 +29,7 @@ func (st *State) lock(s *span) {
 }
 
 // renew extends a lock. A worker cannot keep its other handlers idle for a long job, so a record that
-// was to run alone is exposed from now on, unless its last attempt was already repeated.
+// was to run alone is exposed from now on, unless one of its attempts was already repeated.
 func (st *State) renew(s *span) {
 	s.renewed, s.inherited, s.exposed = true, false, s.exposed || s.excuses == 0
 	st.lock(s)

@@ -17,13 +17,14 @@ type modelRecord struct {
 	key      string
 	due      int64
 	failures int32
+	excuses  int32
 	holder   Holder
 	lockEnd  int64
 	dead     bool
 	settled  bool
 	absent   bool // compacted or aborted
 
-	suspect, exposed, excused, inherited bool
+	suspect, exposed, inherited bool
 }
 
 // A model runs a partition beside a list of all its records.
@@ -84,7 +85,7 @@ func (m *model) receive() {
 			continue
 		}
 		if r.holder == 0 && !r.dead && r.due <= m.now.Date && !waiting[r.key] {
-			want = append(want, Range{record.Offset(offset), record.Offset(offset), r.failures + 1})
+			want = append(want, Range{record.Offset(offset), record.Offset(offset), r.failures + r.excuses + 1})
 			r.exposed, r.inherited = !r.suspect, false
 			r.holder, r.lockEnd = holder, m.now.Uptime+m.options.LockDuration.Milliseconds()
 		}
@@ -124,7 +125,7 @@ func (m *model) answer() {
 
 func (m *model) apply(r *modelRecord, outcome Outcome) {
 	if outcome == Renew {
-		r.exposed, r.inherited = r.exposed || !r.excused, false
+		r.exposed, r.inherited = r.exposed || r.excuses == 0, false
 		r.lockEnd = m.now.Uptime + m.options.LockDuration.Milliseconds()
 		return
 	}
@@ -155,7 +156,7 @@ func (m *model) loseLock(r *modelRecord) {
 	case r.inherited:
 		r.holder = 0
 	case r.exposed && int(r.failures) == m.options.DeliveryLimit-1:
-		r.holder, r.suspect, r.excused = 0, true, true
+		r.holder, r.suspect, r.excuses = 0, true, r.excuses+1
 	default:
 		m.apply(r, Release)
 		r.suspect = true
@@ -166,7 +167,7 @@ func (m *model) bury() {
 	for _, d := range m.use().Dead(1000) {
 		for offset := d.First; offset <= d.Last; offset++ {
 			r := &m.records[offset]
-			if !r.dead || r.failures != d.Deliveries {
+			if !r.dead || r.failures+r.excuses != d.Deliveries {
 				m.t.Fatalf("%+v is dead, but offset %d is %+v", d, offset, *r)
 			}
 			r.dead, r.settled = false, true
@@ -198,7 +199,7 @@ func (m *model) elect() {
 	for i := range m.records {
 		r := &m.records[i]
 		if r.inherited, r.exposed = true, false; !m.extended {
-			r.holder, r.suspect, r.excused = 0, false, false
+			r.holder, r.suspect, r.excuses = 0, false, 0
 		}
 	}
 }

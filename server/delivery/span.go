@@ -25,14 +25,14 @@ type span struct {
 	lease
 
 	first, last record.Offset
-	failures    int32  // deliveries that ended without an acceptance
+	failures    int32  // attempts that were used up; the limit applies to this number
 	due         int64  // ms since 1970; 0 for at once
 	cause       Cause  // why the queue gave the records up; 0 unless they are dead
 	reason      string // the worker's error in the last delivery; "" unless they are dead
 	suspect     bool   // the last delivery ended without an outcome, so it may have crashed its worker
 	crashed     bool   // a worker has returned them after a crash that any of its jobs may have caused; it is not stored
 	postponed   bool   // due comes from a worker that returned the records, and not from their headers
-	excuses     uint8  // how often the last attempt was repeated; at most maxExcuses
+	excuses     uint8  // further deliveries, whose attempts were repeated; at most maxExcuses
 
 	phase phase
 	rank  int64  // orders the heap of its phase: an offset, the due time or the end of the lock

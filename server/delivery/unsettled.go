@@ -72,7 +72,7 @@ type Unsettled struct {
 func (st *State) List(from, end record.Offset, most int) (list []Unsettled) {
 	for i := st.search(from); i < len(st.spans) && len(list) < most; i++ {
 		s := st.spans[i]
-		list = append(list, Unsettled{Range{max(from, s.first), s.last, s.failures}, stages[s.phase], s.due})
+		list = append(list, Unsettled{Range{max(from, s.first), s.last, s.deliveries()}, stages[s.phase], s.due})
 	}
 	from = max(from, st.cursor)
 	for i, _ := slices.BinarySearch(st.ahead, from); from < end && len(list) < most; i++ {

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -44,26 +45,26 @@ func TestMessagesReturnedAfterACrashAreDeliveredAlone(t *testing.T) {
 		for range 4 {
 			n.call(201, "POST", "/v1/topics/jobs/records", `"a"`)
 		}
-		receive := func(count int, alone bool) []string {
+		receive := func(count, delivery int, alone bool) []string {
 			t.Helper()
 			text := n.call(200, "POST", receivePath+"?limit=10", "")
 			receipts := regexp.MustCompile(`"receipt":".*?"`).FindAllString(text, -1)
-			if len(receipts) != count || strings.Count(text, `"deliveries":1`) != count ||
+			if len(receipts) != count || strings.Count(text, fmt.Sprint(`"deliveries":`, delivery)) != count ||
 				strings.Contains(text, `"alone":true`) != alone || strings.Contains(text, `"spare":true`) {
-				t.Fatalf("got %s, want %d first attempts with alone=%v", text, count, alone)
+				t.Fatalf("got %s, want %d messages in delivery %d with alone=%v", text, count, delivery, alone)
 			}
 			for i := range receipts {
 				receipts[i] = strings.TrimPrefix(receipts[i], `"receipt":`)
 			}
 			return receipts
 		}
-		all := receive(4, false)
+		all := receive(4, 1, false)
 		n.call(200, "POST", acknowledgePath, `{"return":[`+strings.Join(all, ",")+`],"errors":{`+all[0]+`:"killed",`+all[1]+`:"killed"}}`)
 		// A busy worker hands such a message back, which does not clear it.
 		for _, outcome := range []string{"return", "accept", "accept"} {
-			n.call(200, "POST", acknowledgePath, `{"`+outcome+`":[`+receive(1, true)[0]+`]}`)
+			n.call(200, "POST", acknowledgePath, `{"`+outcome+`":[`+receive(1, 2, true)[0]+`]}`)
 		}
-		receive(2, false)
+		receive(2, 1, false)
 	})
 }
 

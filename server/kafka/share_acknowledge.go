@@ -146,7 +146,7 @@ func (x *shareExchange) addAcks(p sharePartition, batches []ackBatch) {
 }
 
 // withoutLeftovers drops the releases after the last record that a closing worker has settled. Clients
-// add those for whatever they have fetched ahead, and the end of the session decides which ones count.
+// add those for whatever they have fetched ahead, so the end of the session decides about last attempts.
 func withoutLeftovers(acks []delivery.Ack) []delivery.Ack {
 	isRelease := func(ack delivery.Ack) bool { return ack.Outcome == delivery.Release }
 	n := len(acks)

@@ -23,6 +23,9 @@ import (
 // clockError is by how much the nodes' clocks may differ without being corrected.
 const clockError = time.Second
 
+// maxRepeats is how often a queue may repeat a last attempt that something else may have ended.
+const maxRepeats = 5
+
 // A jobDelivery is what a worker knows of one delivery.
 type jobDelivery struct {
 	at      recordPosition
@@ -185,7 +188,7 @@ func (h *History) checkEnd(j job, hasLetter bool) {
 		case d.confirmed.IsZero():
 		case d.outcome == accept && hasLetter:
 			h.violate("%s was accepted, and has a dead letter", j)
-		case !hasLetter && (d.outcome == reject || d.outcome == release && d.count == jobDeliveries):
+		case !hasLetter && (d.outcome == reject || d.outcome == release && d.count >= jobDeliveries):
 			h.violate("LOST: %s was given up, and has no dead letter", j)
 		}
 	}
@@ -196,7 +199,7 @@ func (h *History) checkEnd(j job, hasLetter bool) {
 
 // checkDelivery compares a delivery with the others of its job.
 func (h *History) checkDelivery(j job, d *jobDelivery) {
-	if d.count > jobDeliveries {
+	if d.count > jobDeliveries+maxRepeats {
 		h.violate("%s was delivered %d times", j, d.count)
 	}
 	all := h.deliveries[j]

@@ -20,6 +20,9 @@ type consumer struct {
 
 	ctx   context.Context
 	crash func() // cuts its connections
+	// counts has the delivery count that each job had when it was last polled, in any life.
+	counts map[string]int32
+	t      *testing.T
 }
 
 func (f *fixture) consumer(queue, topic string) *consumer {
@@ -38,7 +41,7 @@ func (f *fixture) consumer(queue, topic string) *consumer {
 			return conn, err
 		}))
 	f.check(err)
-	return &consumer{kafka, alive, func() { crash(); time.Sleep(time.Millisecond) }}
+	return &consumer{kafka, alive, func() { crash(); time.Sleep(time.Millisecond) }, map[string]int32{}, f.t}
 }
 
 // poll returns the next jobs after a moment in which the client fetches more.
@@ -46,7 +49,14 @@ func (c *consumer) poll(limit int) []*kgo.Record {
 	ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
 	defer cancel()
 	defer time.Sleep(20 * time.Millisecond)
-	return c.PollRecords(ctx, limit).Records()
+	records := c.PollRecords(ctx, limit).Records()
+	for _, r := range records {
+		if last := c.counts[string(r.Value)]; r.DeliveryCount() <= last {
+			c.t.Errorf("job %s has the delivery count %d after %d", r.Value, r.DeliveryCount(), last)
+		}
+		c.counts[string(r.Value)] = r.DeliveryCount()
+	}
+	return records
 }
 
 // accept accepts up to a number of jobs, one at a time. It stops at a bad one.
@@ -97,8 +107,10 @@ func TestKafkaWorkersLoseOnlyTheBadJob(t *testing.T) {
 				_, err := queue.Declare(f.t.Context(), client.QueueConfig{Topics: []string{"spread"}, Configs: map[string]string{"share.delivery.count.limit": w.limit, "share.retry.backoff.ms": "0"}})
 				f.check(err)
 				var status client.QueueStatus
+				counts := map[string]int32{}
 				for life := 0; life == 0 || status.Backlog > 0 && life < 30; life++ {
 					c := f.consumer(w.name, "spread")
+					c.counts = counts
 					w.live(c)
 					c.Close()
 					status, err = queue.Describe(f.t.Context())
