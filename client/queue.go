@@ -31,7 +31,7 @@ func (c *Client) Queue(name string) *Queue { return &Queue{client: c, name: name
 type Message struct {
 	Record
 
-	Deliveries int           // including this one
+	Deliveries int           // including this one; it may exceed the limit if the queue has repeated an attempt
 	Lock       time.Duration // how long it stays locked unless it is renewed
 	Receipt    string
 	// Alone marks an attempt of a message that may have crashed a worker. If other messages

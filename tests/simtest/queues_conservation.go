@@ -23,6 +23,8 @@ const (
 	badChores, goodChores = 2, 22
 	// choresWithin is how long the workers may take for all jobs.
 	choresWithin = 10 * time.Minute
+	// choreDeliveries is the default limit, which the queues of the careless workers have.
+	choreDeliveries = 5
 )
 
 // checkConservation lets workers with bad habits empty their queues while a node restarts. Every job must
@@ -162,6 +164,11 @@ func (k *carelessWorker) consume(ctx context.Context, atOnce int, handle func([]
 		limited, cancel := context.WithTimeout(ctx, 6*time.Second)
 		records := c.PollRecords(limited, atOnce).Records()
 		cancel()
+		for _, r := range records {
+			if r.DeliveryCount() > choreDeliveries+maxRepeats {
+				return fmt.Errorf("job %s was delivered %d times", r.Value, r.DeliveryCount())
+			}
+		}
 		if sleepRandom(k.random, 100*time.Millisecond); len(records) == 0 || !handle(records) {
 			return nil
 		}

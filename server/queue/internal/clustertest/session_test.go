@@ -89,6 +89,8 @@ func TestKafkaWorkersLoseOnlyTheBadJob(t *testing.T) {
 	}{
 		{"closes", "5", 0, func(c *consumer) { c.accept(6, never) }},
 		{"closes-with-two-attempts", "2", 0, func(c *consumer) { c.accept(15, never) }},
+		{"closes-after-three-jobs", "5", 0, func(c *consumer) { c.accept(3, never) }},
+		{"closes-with-one-attempt", "1", 0, func(c *consumer) { c.accept(15, never) }},
 		{"releases-batches", "5", 1, releaseBatches},
 		{"releases-with-two-attempts", "2", 1, releaseBatches},
 		{"crashes-on-a-job", "5", 1, func(c *consumer) { c.accept(2*jobs, isBad); c.crash() }},
