@@ -54,8 +54,8 @@ var serverRules = []struct {
 		rejects: "break the order", override: "queue cancel @ @/0/0",
 	},
 	{
-		name: "hidden queue", setup: "queue create @ -t @ --order-by-key; acl allow ops alter --topic @", change: ruleChange{partitions: 2, user: "ops"},
-		rejects: "messages in a queue;", override: "queue receive @ -n 1",
+		name: "queue of another user", setup: "queue create @ -t @ --order-by-key; acl allow ops alter --topic @", change: ruleChange{partitions: 2, user: "ops"},
+		rejects: `messages in queue "@";`, override: "queue receive @ -n 1",
 	},
 	{name: "backlog in another topic", setup: "topic create @b -p 1; queue create @ -t @,@b --order-by-key", change: ruleChange{name: "@b", partitions: 2}},
 	{name: "partitions of an event store", setup: "topic alter @ -c eventstore.enable=true", change: ruleChange{partitions: 2}, rejects: "is an event store"},

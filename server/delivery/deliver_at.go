@@ -11,6 +11,9 @@ import (
 // DeliverAtHeader is the header that delays a record.
 const DeliverAtHeader = "deliver-at"
 
+// BadDelay begins the text of each error about that header.
+const BadDelay = "header " + DeliverAtHeader + " is"
+
 // minDate is a time in 1973. A smaller number is more likely to be seconds or a duration.
 const minDate = 1e11
 
@@ -39,7 +42,7 @@ func DeliverAt(r *record.Record) (int64, error) {
 	}
 	date, err := time.Parse(time.RFC3339, string(value))
 	if err != nil {
-		return 0, fmt.Errorf("header %s is %.40q; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", DeliverAtHeader, value)
+		return 0, fmt.Errorf("%s %.40q; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", BadDelay, value)
 	}
 	return date.Add(time.Millisecond - 1).UnixMilli(), nil
 }
@@ -49,10 +52,10 @@ func DeliverAt(r *record.Record) (int64, error) {
 func CheckDelay(r *record.Record, timestamp, now, retentionMs int64) error {
 	due, err := DeliverAt(r)
 	if due > now+MaxDelay {
-		return fmt.Errorf("header %s is more than ten years away; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", DeliverAtHeader)
+		return fmt.Errorf("%s more than ten years away; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", BadDelay)
 	}
 	if err == nil && retentionMs >= 0 && due > timestamp && due-timestamp >= retentionMs {
-		return fmt.Errorf("header %s is later than the topic keeps the record; shorten the delay or raise retention.ms (%d)", DeliverAtHeader, retentionMs)
+		return fmt.Errorf("%s later than the topic keeps the record; shorten the delay or raise retention.ms (%d)", BadDelay, retentionMs)
 	}
 	return err
 }

@@ -52,7 +52,12 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		return changeProblem(err)
 	}
 	err = s.config.Queues.Subscribe(r.Context, s.callerOf(r), d.Name, d.Topics, from)
-	if slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return d.Before.Subscription(t.ID) == nil }) {
+	if err == nil {
+		err = s.config.Queues.Adopt(r.Context, s.callerOf(r), d)
+	}
+	if slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool {
+		return d.Before.Subscription(t.ID) == nil || !d.Before.Restricts(t.ID) && s.config.Broker.View().Group(d.Name).Restricts(t.ID)
+	}) {
 		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
 	}
 	if err != nil {
@@ -146,7 +151,7 @@ func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) []st
 		if !s.allows(r, access.Read, topicNamed(topic.Name)) {
 			continue
 		}
-		warnings = append(warnings, view.QueueWarnings(g, topic)...)
+		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.GuestWarnings(g, topic))
 		keepsCopies := d.Before.Options.CopyDeadLetters && g.Options.Copies(topic) && g.Options.DeadLetterTopic != ""
 		if keepsCopies && topic.Options.EventStore && !d.Before.Consumes(topic.ID) {
 			warnings = append(warnings, fmt.Sprintf("erasures in topic %s will not reach the copies in the queue's dead letters; set %s=false to make none", topic.Name, meta.KeyDeadLetterCopy))

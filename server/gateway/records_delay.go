@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"strconv"
 
 	"github.com/valyala/fasthttp"
@@ -14,7 +15,7 @@ import (
 
 // checkDelay rejects a write that counts on a delay which no queue of the topic would obey. A topic
 // without queues takes the delays that a new queue would obey, because a program may send jobs before
-// its first worker has started.
+// its first worker has started. So does a topic that has only guests, which must not make a write fail.
 func (s *Server) checkDelay(r *httpserver.Request, topic *meta.Topic, records []*recordline.Record) error {
 	// It is a header because nodes of earlier releases reject an unknown parameter.
 	required, err := strconv.ParseBool(cmp.Or(r.Header("Require-Delay"), "false"))
@@ -24,14 +25,20 @@ func (s *Server) checkDelay(r *httpserver.Request, topic *meta.Topic, records []
 	if !required || topic.Options.Delays {
 		return nil
 	}
+	ignoring, obeyed, held := "", false, false
 	for g := range s.config.Broker.View().Groups() {
-		if g.Consumes(topic.ID) {
-			// The response names no queue, because the client may not be allowed to describe it.
-			return newProblem(fasthttp.StatusUnprocessableEntity, "delay-ignored", "the job would be delivered at once",
-				"no queue of topic %s has delays; enable them with 'stela queue alter QUEUE --delays'", topic.Name)
+		if g.Options.Delays && g.Consumes(topic.ID) {
+			obeyed, held = true, held || g.Options.HoldsRetention
+		} else if g.Restricts(topic.ID) {
+			ignoring = g.Name
 		}
 	}
-	if !topic.Options.Delete || topic.Options.EventStore {
+	if ignoring != "" && !obeyed {
+		return newProblem(fasthttp.StatusUnprocessableEntity, "delay-ignored", "the job would be delivered at once",
+			"no queue of topic %s has delays; enable them for %s with 'stela queue alter QUEUE --delays'",
+			topic.Name, s.config.Queues.NameFor(s.callerOf(r), ignoring, topic))
+	}
+	if held || !topic.Options.Delete || topic.Options.EventStore {
 		return nil
 	}
 	now := s.config.Broker.Now().UnixMilli()
@@ -42,4 +49,14 @@ func (s *Server) checkDelay(r *httpserver.Request, topic *meta.Topic, records []
 		}
 	}
 	return nil
+}
+
+// withDelayNotes adds to the failures of a write for which queue the topic has rejected a delay.
+func (s *Server) withDelayNotes(r *httpserver.Request, topic *meta.Topic, failures []error) []error {
+	for i, err := range failures {
+		if err != nil {
+			failures[i] = fmt.Errorf("%w%s", err, s.config.Queues.DelayNote(s.callerOf(r), topic.Name, err))
+		}
+	}
+	return failures
 }

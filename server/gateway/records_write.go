@@ -68,7 +68,7 @@ func (s *Server) writeRecords(r *httpserver.Request) error {
 	if topic.Options.EventStore && slices.ContainsFunc(records, (*recordline.Record).IsCopy) {
 		return respondStored(r, u, s.copyEvents(r, u))
 	}
-	return respondStored(r, u, s.writeMissing(r.Context, u, nil))
+	return respondStored(r, u, s.withDelayNotes(r, topic, s.writeMissing(r.Context, u, nil)))
 }
 
 // An upload is the records of one request. Its lists have one element for each record.

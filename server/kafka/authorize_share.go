@@ -1,11 +1,15 @@
 package kafka
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
@@ -14,6 +18,19 @@ import (
 
 func (r *request) caller() queue.Caller {
 	return queue.Caller{Client: &r.connection.client, Via: r.apiName()}
+}
+
+// withDelayNote returns a rejection that says for which queue the topic checks delays, if that is its cause.
+func (r *request) withDelayNote(topic string, result broker.ProduceResult) *broker.ProduceResult {
+	if note := r.queues().DelayNote(r.caller(), topic, result.Err); note != "" {
+		result.Err, result.RecordErrors = fmt.Errorf("%w%s", result.Err, note), slices.Clone(result.RecordErrors)
+		for i, e := range result.RecordErrors { // Java's producer shows only these.
+			if strings.HasPrefix(e.Message, delivery.BadDelay) {
+				result.RecordErrors[i].Message += note
+			}
+		}
+	}
+	return &result
 }
 
 // checkGroupConfigs checks what the configs of a group require besides AlterConfigs, and adds its sponsor.

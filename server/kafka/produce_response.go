@@ -217,6 +217,9 @@ func (pr *produceResponse) appendPartition(out *responseWriter, r *request, topi
 		out.int64(int64(result.LogStartOffset))
 	}
 	if pr.version >= 8 {
+		if len(result.RecordErrors) > 0 {
+			result = r.withDelayNote(topic.name, *result)
+		}
 		out.arrayLength(len(result.RecordErrors))
 		for _, e := range result.RecordErrors {
 			out.int32(e.Index)

@@ -74,6 +74,8 @@ const (
 	LeaderRacks Feature = 8
 	// TimeBounds lets leaders lower the times that runs have inherited from a removed record.
 	TimeBounds Feature = 9
+	// GuestQueues allows a queue to consume a topic without restricting its writes and its partitions.
+	GuestQueues Feature = 9
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

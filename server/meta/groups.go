@@ -36,9 +36,28 @@ type Subscription struct {
 	Topic record.TopicID
 	// Redrive marks the queue's position in its own dead-letter topic, which no worker consumes.
 	Redrive bool
+	// Guest says that the user who added the topic lacked AlterConfigs on it, so the queue does not restrict the topic.
+	Guest bool
 
 	epoch  uint64  // of the partitions after starts
 	starts []Start // by partition
+}
+
+// The roles of a subscription, as they are stored.
+const (
+	roleConsumer = 0
+	roleRedrive  = 1
+	roleGuest    = 2 // from GuestQueues on
+)
+
+func (s *Subscription) role() byte {
+	switch {
+	case s.Redrive:
+		return roleRedrive
+	case s.Guest:
+		return roleGuest
+	}
+	return roleConsumer
 }
 
 // A Start is where a queue begins in a partition. A partition's delivery state holds for one epoch,
@@ -73,6 +92,13 @@ func (g *Group) Subscription(topic record.TopicID) *Subscription {
 func (g *Group) Consumes(topic record.TopicID) bool {
 	s := g.Subscription(topic)
 	return s != nil && !s.Redrive
+}
+
+// Restricts reports whether a topic protects the queue's delays and its order per key, by rejecting the
+// writes and the new partitions that would break them.
+func (g *Group) Restricts(topic record.TopicID) bool {
+	s := g.Subscription(topic)
+	return s != nil && s.role() == roleConsumer
 }
 
 // Group returns a group. One that the metadata does not know has no name, and the default options.
@@ -116,10 +142,12 @@ type AlterQueue struct {
 }
 
 // A QueueStart subscribes a queue to a topic. It does not change an existing subscription, except for
-// the partitions in Reset.
+// the partitions in Reset and with Adopt.
 type QueueStart struct {
 	Topic   record.TopicID
 	Redrive bool
+	Guest   bool            // of a new subscription; it is ignored before GuestQueues
+	Adopt   bool            // an existing subscription ceases to be a guest's
 	Offsets []record.Offset // of a new subscription, by partition
 	Reset   map[int32]record.Offset
 }
@@ -172,9 +200,12 @@ func (v *View) subscribe(g *Group, start *QueueStart) error {
 	}
 	i, found := g.find(t.ID)
 	if !found {
-		g.Subscriptions = slices.Insert(g.Subscriptions, i, Subscription{Topic: t.ID, Redrive: start.Redrive, epoch: epoch})
+		g.Subscriptions = slices.Insert(g.Subscriptions, i, Subscription{
+			Topic: t.ID, Redrive: start.Redrive, Guest: start.Guest && v.Supports(GuestQueues), epoch: epoch,
+		})
 	}
 	s := &g.Subscriptions[i]
+	s.Guest = s.Guest && !start.Adopt
 	if s.Redrive != start.Redrive || !start.Redrive && t.Name == g.Options.DeadLetterTopic {
 		return fmt.Errorf("topic %s holds the dead letters of this queue; consume it with another one: %w", t.Name, ErrInvalidRequest)
 	}
@@ -217,13 +248,13 @@ func (g *Group) partitionCount() (count int) {
 }
 
 // appendGroup appends the configs and whether the group is a queue, then for each subscription its
-// topic, whether it is for redrives, its epoch and the epoch and offset of each start. The principal
+// topic, its role, its epoch and the epoch and offset of each start. The principal
 // and host of the sponsor follow if there is one.
 func appendGroup(dst []byte, g *Group) []byte {
 	dst = rows.AppendBool(appendConfigs(dst, g.Configs), g.IsQueue)
 	dst = binary.AppendUvarint(dst, uint64(len(g.Subscriptions)))
 	for _, s := range g.Subscriptions {
-		dst = rows.AppendBool(append(dst, s.Topic[:]...), s.Redrive)
+		dst = append(append(dst, s.Topic[:]...), s.role())
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, s.epoch), uint64(len(s.starts)))
 		for _, start := range s.starts {
 			dst = binary.AppendUvarint(binary.AppendUvarint(dst, start.Epoch), uint64(start.Offset))
@@ -238,7 +269,8 @@ func appendGroup(dst []byte, g *Group) []byte {
 func (d *decoder) group(name string) *Group {
 	g := &Group{Name: name, Configs: d.configs(), IsQueue: d.Byte() != 0}
 	for range d.Count(len(record.TopicID{})) {
-		s := Subscription{Topic: d.array(), Redrive: d.Byte() != 0, epoch: d.Uint()}
+		topic, role := d.array(), d.Byte()
+		s := Subscription{Topic: topic, Redrive: role == roleRedrive, Guest: role == roleGuest, epoch: d.Uint()}
 		s.starts = make([]Start, d.Count(2))
 		for i := range s.starts {
 			s.starts[i] = Start{d.Uint(), record.Offset(d.Number(math.MaxInt64))}

@@ -113,3 +113,25 @@ func TestQueuesTakeTheirDefaultsFromTheBroker(t *testing.T) {
 		t.Errorf("the group has %+v, and another one %+v", own, other)
 	}
 }
+
+func TestGuestsWaitForTheirLevel(t *testing.T) {
+	for level, restricts := range map[uint32]bool{uint32(GuestQueues) - 1: true, uint32(GuestQueues): false} {
+		m := newMachine(t, nil)
+		do(t, m, &RaiseLevel{Level: level})
+		mustCreate(t, m, CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: -1})
+		id := m.View().TopicByName("t").ID
+		do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Guest: true}}})
+		raiseLevel(t, m)
+		do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Guest: true, Reset: map[int32]record.Offset{0: 0}}}})
+		var exported bytes.Buffer
+		imported := m.reset()
+		if err := errors.Join(configureGroup(t, m, KeyDelays+"=true"), m.Export(&exported), imported.Import(&exported)); err != nil {
+			t.Fatal(err)
+		}
+		for _, v := range []*View{m.View(), imported.View()} {
+			if g := v.Group("q"); !g.Consumes(id) || g.Restricts(id) != restricts || v.TopicByID(id).Options.Delays != restricts {
+				t.Errorf("a queue that was created at level %d is %+v", level, g)
+			}
+		}
+	}
+}

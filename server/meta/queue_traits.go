@@ -21,7 +21,8 @@ const (
 // indexTraits updates a topic after one of its present or former queues has changed.
 func (v *View) indexTraits(g *Group, topic record.TopicID) {
 	o, changed := &g.Options, false
-	for trait, has := range map[queueTrait]bool{backsOff: o.Backoff > 0, delays: o.Delays, delaysExpire: o.Delays && !o.HoldsRetention, holds: o.HoldsRetention} {
+	checked := o.Delays && g.Restricts(topic)
+	for trait, has := range map[queueTrait]bool{backsOff: o.Backoff > 0, delays: checked, delaysExpire: checked && !o.HoldsRetention, holds: o.HoldsRetention} {
 		key, before := string(topic[:])+string(trait)+g.Name, v.hasQueue(topic, trait)
 		if has && g.Consumes(topic) {
 			v.traits = v.traits.put(key, struct{}{})
@@ -58,6 +59,17 @@ func (v *View) hasQueue(topic record.TopicID, trait queueTrait) bool {
 // HoldingQueues yields the names of the queues that hold back the retention of a topic.
 func (v *View) HoldingQueues(topic record.TopicID) iter.Seq[string] {
 	return v.queuesWith(topic, holds)
+}
+
+// DelayingQueue returns the name of a queue for which a topic checks delays, or "". It prefers one that
+// limits them to the retention, which makes the checks the strictest.
+func (v *View) DelayingQueue(topic record.TopicID) string {
+	for _, trait := range []queueTrait{delaysExpire, delays} {
+		for name := range v.queuesWith(topic, trait) {
+			return name
+		}
+	}
+	return ""
 }
 
 // QueueWarnings says how the configs of one of a queue's topics can cost it records.

@@ -93,7 +93,7 @@ func (s *Service) againstDelays(by Caller, d *Declaration) string {
 		return "you lack AlterConfigs on its group"
 	}
 	for _, t := range d.Topics {
-		if t.Options.Delays && !t.Options.DelaysExpire && !strings.EqualFold(d.Value(meta.KeyHoldRetention), "true") {
+		if s.mayRestrict(by, t) && t.Options.Delays && !t.Options.DelaysExpire && !strings.EqualFold(d.Value(meta.KeyHoldRetention), "true") {
 			return fmt.Sprintf("without --hold-retention it would limit the delays of topic %s to the retention", t.Name)
 		}
 	}

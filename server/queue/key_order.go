@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -44,7 +43,7 @@ func (s *Service) checkKeyOrder(ctx context.Context, by Caller, wanted meta.AddP
 		return nil // The controller has a better reason.
 	}
 	for g := range view.Groups() {
-		if !g.Options.KeyOrder || !g.Consumes(topic.ID) {
+		if !g.Options.KeyOrder || !g.Restricts(topic.ID) {
 			continue
 		}
 		described, err := s.Describe(ctx, g)
@@ -54,17 +53,9 @@ func (s *Service) checkKeyOrder(ctx context.Context, by Caller, wanted meta.AddP
 		for _, p := range described[0].Partitions {
 			if p.Backlog > 0 && p.Partition.Topic().ID == topic.ID {
 				return fmt.Errorf("new partitions of topic %s would break the order of the messages in %s; stop the producers until the queue is empty, or turn its --order-by-key (%s) off: %w",
-					topic.Name, s.nameFor(by, g), meta.KeyKeyOrder, meta.ErrPolicyViolation)
+					topic.Name, s.NameFor(by, g.Name, topic), meta.KeyKeyOrder, meta.ErrPolicyViolation)
 			}
 		}
 	}
 	return nil
-}
-
-// nameFor names a queue in an error, if the caller may know of it.
-func (s *Service) nameFor(by Caller, g *meta.Group) string {
-	if !s.allows(by, access.Describe, groupNamed(g.Name)) {
-		return "a queue"
-	}
-	return fmt.Sprintf("queue %q", g.Name)
 }

@@ -88,7 +88,7 @@ func (s *Service) Subscribe(ctx context.Context, by Caller, name string, topics 
 		if err != nil {
 			return err
 		}
-		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Offsets: offsets})
+		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Guest: !s.mayRestrict(by, topic), Offsets: offsets})
 	}
 	if g.IsQueue && len(change.Start) == 0 {
 		return nil
@@ -136,7 +136,7 @@ func (s *Service) Reset(ctx context.Context, by Caller, name string, offsets map
 		for partition, offset := range reset {
 			reset[partition] = min(offset, ends[partition])
 		}
-		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Offsets: others, Reset: reset})
+		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Guest: !s.mayRestrict(by, topic), Offsets: others, Reset: reset})
 	}
 	return s.alter(ctx, change)
 }
