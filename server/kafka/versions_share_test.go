@@ -105,7 +105,7 @@ func walkShareAcknowledge(a *apiTest) {
 	a.expectStart(w.group, name, 5)
 	w.epoch = -1
 	a.code("close", w.acknowledge(acks(5, 6, ackReject)), 0)
-	w.take(100, "7-7#2 8-9#1") // Only the first unfinished record can have made the worker close.
+	w.take(100, "7-9#2") // Any of them may have made the worker close.
 }
 
 func walkDescribeShareOffsets(a *apiTest) {
