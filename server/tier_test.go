@@ -207,7 +207,7 @@ func testColdRepeat(t *testing.T, partition int32, outage, converted bool) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
 		batch, want := []*kgo.Record{event("a"), event("b"), event("A"), event("a")}, "abAc"
-		if outage && converted { // Nothing tells the repeat from the new event.
+		if outage { // Nothing tells the repeat from the new event.
 			want = "aabAc"
 		}
 		err := errors.Join(sleep.For(ctx, 3*time.Second), move(found[0], cold+"-away"),

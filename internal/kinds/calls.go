@@ -27,6 +27,9 @@ const (
 	CallTruncateStream uint8 = 8
 	// CallMoveStreamStart is CallTruncateStream for a copied stream, which has the marker already.
 	CallMoveStreamStart uint8 = 54
+	// CallAppendRepartitioned forwards records that a Kafka producer sent to the wrong partition
+	// (server/eventstore).
+	CallAppendRepartitioned uint8 = 97
 	// CallPartitionEnd asks the leader of a partition for its high watermark (server/eventstore).
 	CallPartitionEnd uint8 = 9
 	// CallConvert asks the leader of a partition to check or index its records for a conversion to

@@ -63,7 +63,7 @@ func TestLoadedSourcesOutliveTheCache(t *testing.T) {
 		key, id := []byte("k"), record.Header{Key: []byte(streams.HeaderEventID), Value: []byte("id")}
 		p := newConvertedCluster(t, id).leader("t", 0).partition("t", 0)
 		builder := record.NewBuilder()
-		builder.Add(0, key, nil, []record.Header{id})
+		builder.Add(0, key, []byte("old"), []record.Header{id})
 		sent, err := builder.AppendBatch(nil, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -74,7 +74,7 @@ func TestLoadedSourcesOutliveTheCache(t *testing.T) {
 		}
 		config := p.state.shard.streamsConfig(streams.NoRetryWait)
 		batch.NoRetry = true
-		batch.LoadSources(config, p.ID())
+		batch.LoadDigests(config, p.ID())
 		config.ReadBatch = func(record.Partition, record.Offset, func(record.Batch) error) error { return apierr.ErrLoading }
 		if _, duplicate, err := streams.NewSequencer(*config).Check(p.ID(), sent, batch, 1); !duplicate || err != nil {
 			t.Errorf("got duplicate %t for a repeat: %v", duplicate, err)

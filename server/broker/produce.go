@@ -42,7 +42,7 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 		}
 		if it.streams != nil && it.streams.NoRetry && it.streams.Misplaced == nil {
 			queued = enqueueByShard(queued)
-			it.streams.LoadSources(it.state.shard.streamsConfig(streams.NoRetryWait), it.state.id)
+			it.streams.LoadDigests(it.state.shard.streamsConfig(streams.NoRetryWait), it.state.id)
 		}
 		if b.repartitioner.accepts(&it) {
 			queued = enqueueByShard(queued)

@@ -118,8 +118,8 @@ func (r replica) Truncate(ctx context.Context, marker *frame.Frame, expected str
 
 func (r replica) StreamStart(key []byte) (layout.StreamStart, error) { return r.state.streamStart(key) }
 
-func (r replica) AppendKeyless(ctx context.Context, f *frame.Frame) error {
-	return r.store(ctx, ProduceBatch{Frame: f}).Err
+func (r replica) Produce(ctx context.Context, f *frame.Frame, noRetry bool) error {
+	return r.store(ctx, ProduceBatch{Frame: f, NoAcks: noRetry}).Err
 }
 
 // store hands the batch in batch.Frame to the sequencer and waits for the result. Unlike Produce, it

@@ -199,10 +199,25 @@ func (p *fakePartition) StreamStart([]byte) (layout.StreamStart, error) {
 	return layout.StreamStart{}, nil
 }
 
-func (p *fakePartition) AppendKeyless(_ context.Context, f *frame.Frame) error {
-	p.cluster.mu.Lock()
-	defer p.cluster.mu.Unlock()
-	p.store(f)
+func (p *fakePartition) Produce(ctx context.Context, f *frame.Frame, _ bool) error {
+	for r, err := range records(f.Bytes()) {
+		builder := record.NewBuilder()
+		builder.Add(0, r.Key, r.Value, r.Headers)
+		single := frame.NewPool(0).Get(builder.Bytes())
+		if err == nil {
+			_, err = builder.AppendBatch(single.Bytes()[:0], nil)
+		}
+		if err == nil && r.Key != nil {
+			_, err = p.Append(ctx, single, streams.ExpectAny)
+		} else {
+			p.cluster.mu.Lock()
+			p.store(single)
+			p.cluster.mu.Unlock()
+		}
+		if single.Release(); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -4,15 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/internal/patience"
@@ -67,8 +66,7 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 type keyGroup struct {
 	key     []byte // nil for the records that belong to no stream
 	batches []*record.Builder
-	hasIDs  bool              // every record has an event id
-	recent  []streams.EventID // of the newest records
+	hasIDs  bool // every record has an event id
 
 	tierHangs *atomic.Bool // for the whole batch; nil without noRetry or a tier
 }
@@ -97,12 +95,7 @@ func (s *Store) groupByKey(batch record.Batch) ([]*keyGroup, error) {
 }
 
 func (g *keyGroup) add(r *record.Record, timestamp int64) {
-	id, source := streams.EventIdentity(r)
-	identity := streams.HashIdentity(id, source)
-	if g.key != nil && len(id) > 0 && slices.Contains(g.recent, identity) { // An append would store both.
-		return
-	}
-	g.recent = append(g.recent[max(0, len(g.recent)+1-streams.DuplicateWindow):], identity)
+	id, _ := streams.EventIdentity(r)
 	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
 		g.batches = append(g.batches, record.NewBuilder())
 	}
@@ -144,48 +137,62 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 	}
 	defer f.Release()
 	if group.key == nil {
-		return to.AppendKeyless(ctx, f)
+		return to.Produce(ctx, f, false)
 	}
-	if group.tierHangs != nil {
-		if ctx = patience.For(ctx, streams.NoRetryWait); group.tierHangs.Load() {
-			ctx = patience.None(ctx) // One wait is enough for the new events behind it.
-		}
+	produce := func(ctx context.Context, noRetry bool) error {
+		return rpc.CallLeader(ctx, to, group.hasIDs, func(node int32) error {
+			if node == s.config.Node {
+				return to.Produce(ctx, f, noRetry)
+			}
+			return s.forwardRepartitioned(ctx, node, to, f.Bytes(), noRetry)
+		})
 	}
-	_, err = s.appendOnLeader(ctx, to, f, streams.ExpectAny, group.hasIDs)
-	batch := record.Batch(f.Bytes())
-	isCold := group.tierHangs != nil && errors.Is(err, apierr.ErrStorage)
-	if isCold && errors.Is(err, apierr.ErrLoading) {
-		group.tierHangs.Store(true)
+	if group.tierHangs == nil {
+		return produce(ctx, false)
 	}
-	if isCold && batch.RecordCount() == 1 {
-		return s.appendAtEnd(ctx, to, f)
+	if ctx = patience.For(ctx, streams.NoRetryWait); group.tierHangs.Load() {
+		ctx = patience.None(ctx) // One wait is enough for the new events behind it.
 	}
-	if !isCold && !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
+	if err = produce(ctx, false); !errors.Is(err, apierr.ErrStorage) {
 		return err
 	}
-	// The batch mixes events that are stored already with new ones. A single event cannot be both.
-	for r, err := range s.config.Records(batch) {
-		if err != nil {
-			return fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)
-		}
-		single := record.NewBuilder()
-		single.Add(batch.Timestamp(&r), r.Key, r.Value, r.Headers)
-		if err := s.appendPart(ctx, to, group, single); err != nil {
-			return err
-		}
+	if errors.Is(err, apierr.ErrLoading) {
+		group.tierHangs.Store(true)
 	}
-	return nil
+	return produce(ctx, true)
 }
 
-// appendAtEnd appends at the stream's exact version, for which the leader compares no ids. It learns that
-// version from a conflict.
-func (s *Store) appendAtEnd(ctx context.Context, to Partition, f *frame.Frame) error {
-	for expected := streams.Expected(math.MaxInt64 / 2); ; {
-		_, err := s.appendOnLeader(ctx, to, f, expected, true)
-		conflict, ok := errors.AsType[*streams.ConflictError](err)
-		if !ok {
-			return err
-		}
-		expected = streams.Expected(conflict.Actual)
+// forwardRepartitioned sends records of one key to the leader of their partition.
+//
+//	request:  partition, timeout, no retry, batch
+//	response: nothing
+func (s *Store) forwardRepartitioned(ctx context.Context, node int32, p Partition, batch []byte, noRetry bool) error {
+	w := make(rpc.Writer, 0, len(batch)+3*binary.MaxVarintLen64)
+	w.Int(int64(p.ID()))
+	w.Timeout(ctx)
+	head := len(w)
+	w.Bool(noRetry)
+	w.Rest(batch)
+	_, err := rpc.CallNew(ctx, s.config.Transport, node, kinds.CallAppendRepartitioned, w)
+	if errors.Is(err, apierr.ErrUnsupported) {
+		// This call waits behind the leader's own misplaced batches, so two nodes that used it could block
+		// each other. The releases that lack the new call never use it for that.
+		w = w[:head]
+		w.Rest(batch)
+		_, err = rpc.CallNew(ctx, s.config.Transport, node, kinds.CallAppendRecords, w)
 	}
+	return err
+}
+
+func (s *Store) handleRepartitioned(ctx context.Context, r *rpc.Reader, _ *rpc.Writer) error {
+	id, timeout, noRetry := record.Partition(r.Int()), r.Timeout(), r.Bool()
+	if r.Invalid || record.CheckBatch(r.Buf) != nil {
+		return fmt.Errorf("malformed request with repartitioned records: %w", apierr.ErrInvalidRequest)
+	}
+	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
+		f := s.config.Pool.Get(len(r.Buf))
+		defer f.Release()
+		copy(f.Bytes(), r.Buf)
+		return p.Produce(ctx, f, noRetry)
+	})
 }

@@ -59,8 +59,9 @@ type Partition interface {
 	// Append stores the events of one stream if this node leads and the stream has the expected
 	// version. The frame holds one batch, and the caller keeps its reference.
 	Append(ctx context.Context, batch *frame.Frame, expected streams.Expected) (AppendResult, error)
-	// AppendKeyless is like Append for records that belong to no stream.
-	AppendKeyless(ctx context.Context, batch *frame.Frame) error
+	// Produce is like Append for records of a Kafka producer, and leaves out the events that are stored
+	// already. With noRetry, an event that cannot be compared with a cold one counts as new.
+	Produce(ctx context.Context, batch *frame.Frame, noRetry bool) error
 	// AppendAtomic is like Append for any number of streams. After an error, a must not be used.
 	AppendAtomic(ctx context.Context, batch *frame.Frame, a *streams.Atomic) (AtomicResult, error)
 	// Truncate appends a marker event together with a truncation, and returns the marker's version. The
@@ -101,6 +102,7 @@ type Store struct{ config Config }
 func New(config Config) *Store {
 	s := &Store{config: config}
 	rpc.Handle(config.Transport, kinds.CallAppendStream, s.handleAppend)
+	rpc.Handle(config.Transport, kinds.CallAppendRepartitioned, s.handleRepartitioned)
 	rpc.Handle(config.Transport, kinds.CallReadStream, s.handleRead)
 	rpc.Handle(config.Transport, kinds.CallListStreams, s.handleList)
 	rpc.Handle(config.Transport, kinds.CallAppendAtomic, s.handleAtomic)

@@ -10,6 +10,9 @@ import (
 	"github.com/stela-db/stela/server/apierr"
 )
 
+// removeCopiedHeader is the remedy for a stream processor whose output has inherited an expected version.
+const removeCopiedHeader = "remove the header if it was copied from another record, as Kafka Streams does"
+
 // A Batch is what the records of one record batch mean for streams.
 type Batch struct {
 	// VersionBytes is what the versions and tags of the records take in an entry at most.
@@ -30,7 +33,7 @@ type Batch struct {
 	// IndexSources says that all replicas know meta.IndexedSources.
 	IndexSources bool
 	// NoRetry says that an error would lose the batch, so Check does without stored events that it cannot read.
-	// Call LoadSources first.
+	// Call LoadDigests first.
 	NoRetry bool
 
 	partition  int32           // of the topic, that the batch was sent to
@@ -50,7 +53,7 @@ type Batch struct {
 	checksum   uint32         // of the records' bytes, when only some of them have an id; else 0
 	exact      uint32         // the same, and of the time that the records' times count from
 
-	sources map[record.Offset]sourceHash // see LoadSources
+	digests map[record.Offset]digest // see LoadDigests
 
 	// Room for the one record that most have.
 	firstRecord [1]batchRecord
@@ -60,10 +63,10 @@ type Batch struct {
 
 // A batchRecord is a record that belongs to a stream.
 type batchRecord struct {
-	delta  int32 // its offset in the batch
-	group  int32
-	id     EventID
-	source sourceHash
+	delta int32 // its offset in the batch
+	group int32
+	id    EventID
+	digest
 
 	// What the sequencer found.
 	stored   bool        // the stream has the event already
@@ -105,8 +108,10 @@ func (b *Batch) Add(i int, r *record.Record) *apierr.Rejection {
 		b.Misplaced = misplaced
 	}
 	id, source := EventIdentity(r)
+	sums := digest{source: hashSource(source)}
 	if len(id) > 0 {
 		b.identified++
+		sums.content = hashContent(r)
 	}
 	if len(id) > MaxEventIDBytes {
 		return apierr.RejectRecord(i, fmt.Sprintf("event id of %d bytes, limit %d", len(id), MaxEventIDBytes), apierr.ErrPolicyViolation)
@@ -116,15 +121,15 @@ func (b *Batch) Add(i int, r *record.Record) *apierr.Rejection {
 		expected, err := ParseExpected(string(value))
 		switch {
 		case err != nil:
-			return apierr.RejectRecord(i, fmt.Sprintf("%s %q", HeaderExpected, value), apierr.ErrPolicyViolation)
+			return apierr.RejectRecord(i, fmt.Sprintf("the header %s is %.40q; use any, none, exists or a version", HeaderExpected, value), apierr.ErrPolicyViolation)
 		case isNew:
 			b.groups[g].expected, b.Conditional = expected, true
 		default:
-			return apierr.RejectRecord(i, HeaderExpected+" on another than the key's first record", apierr.ErrPolicyViolation)
+			return apierr.RejectRecord(i, "only a key's first record in a batch may have the header "+HeaderExpected+"; "+removeCopiedHeader, apierr.ErrPolicyViolation)
 		}
 	}
 	b.groups[g].records = append(b.groups[g].records, int32(len(b.records)))
-	b.records = append(b.records, batchRecord{delta: r.OffsetDelta, group: int32(g), id: hashEventID(id), source: hashSource(source)})
+	b.records = append(b.records, batchRecord{delta: r.OffsetDelta, group: int32(g), id: hashEventID(id), digest: sums})
 	b.VersionBytes += len(r.Key) + maxVersionBytes
 	if b.IndexTags {
 		return b.addTags(i, r)
@@ -164,6 +169,10 @@ func (b *Batch) ExpectOne(expected Expected) *apierr.Rejection {
 	b.groups[0].expected, b.appendOne = expected, true
 	return nil
 }
+
+// comparesContent reports whether a retry must have the type and the value of the stored event. The writer of an append
+// has chosen its ids, and may encrypt or format its data anew for each attempt.
+func (b *Batch) comparesContent() bool { return !b.appendOne && b.atomic == nil }
 
 // Key returns the key of the batch's first stream.
 func (b *Batch) Key() []byte { return b.groups[0].key }

@@ -19,6 +19,7 @@ const (
 	// HeaderExpected names the version at which a record expects its stream.
 	HeaderExpected = "es-expected-version"
 
+	headerType        = "ce_type"
 	headerContentType = "content-type"
 	structuredEvent   = "application/cloudevents+json"
 )
@@ -48,6 +49,31 @@ func (id EventID) withSource(source sourceHash) EventID {
 type sourceHash uint64
 
 func hashSource(source []byte) sourceHash { return sourceHash(xxhash.Sum64(source) | 1) }
+
+// A contentHash stands for a record's type and value. Only the leader's memory has it.
+type contentHash uint64
+
+func hashContent(r *record.Record) contentHash {
+	const odd = 0x9e3779b97f4a7c15 // It keeps a type and a value apart if they change places.
+	eventType, _ := r.Header(headerType)
+	hash := xxhash.Sum64(eventType) * odd
+	if r.Value != nil {
+		hash ^= xxhash.Sum64(r.Value)
+	}
+	return contentHash(hash)
+}
+
+// A digest is what a comparison of two events needs besides their ids. It is zero until the record was read.
+type digest struct {
+	source  sourceHash
+	content contentHash
+}
+
+// digestOf returns the digest of a stored record.
+func digestOf(r *record.Record) digest {
+	_, source := EventIdentity(r)
+	return digest{hashSource(source), hashContent(r)}
+}
 
 // EventIdentity returns id and source of the CloudEvent in a record, empty when it has none.
 func EventIdentity(r *record.Record) (id, source []byte) {

@@ -35,14 +35,14 @@ type streamState struct {
 type recentEvent struct {
 	offset   record.Offset
 	id       EventID
-	source   sourceHash // zero for one from the index, until somebody asks
-	proposal uint64     // the proposal that it is part of; 0 for one from the index
-	checksum uint32     // of its batch's records, see Batch.checksum
-	exact    uint32     // see Batch.exact
+	digest          // zero for one from the index, until a comparison needs it
+	proposal uint64 // the proposal that it is part of; 0 for one from the index
+	checksum uint32 // of its batch's records, see Batch.checksum
+	exact    uint32 // see Batch.exact
 }
 
 // lostEvent takes the place of a version that was given up in a recovery. No event is taken for a repetition of it.
-var lostEvent = recentEvent{offset: -1, id: EventID{1}, source: 1}
+var lostEvent = recentEvent{offset: -1, id: EventID{1}, digest: digest{source: 1}}
 
 // event returns what is known of a version, or nil when it is not among the newest.
 func (s *streamState) event(version int64) *recentEvent {
@@ -122,21 +122,34 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, batch *Batch, group *st
 			continue
 		}
 		// In doubt the event is new, because a duplicate does less harm than a loss.
-		if same, err := sq.isSame(p, batch, e, r, false); same || err != nil {
-			return state.lastVersion - int64(len(state.recent)-1-i), same, err
+		version := state.lastVersion - int64(len(state.recent)-1-i)
+		if same, err := sq.isSame(p, batch, e, version, r, false); same || err != nil {
+			return version, same, err
 		}
 	}
 	return 0, false, nil
 }
 
-// isSame compares a stored event with a record. If that takes the source from a cold record, it guesses and
+// isSame compares a record with the event at a version of its stream. If that takes a cold record, it guesses and
 // makes Check fail in the end, so that one attempt starts all the downloads that a batch needs. A batch
 // without a second attempt has waited for them already, so the tier has failed, and the result is inDoubt.
-func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, r *batchRecord, inDoubt bool) (bool, error) {
-	if e.id != r.id {
-		return e.id == r.id.withSource(r.source), nil
+func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, version int64, r *batchRecord, inDoubt bool) (bool, error) {
+	if e.id != r.id && e.id != r.id.withSource(r.source) {
+		return false, nil
 	}
-	err := sq.readSource(p, batch, e)
+	byContent := batch.comparesContent()
+	if byContent && e.digest != r.digest {
+		// A truncated event may be erased, and a retry must not bring its data back.
+		start, err := sq.config.StreamStart(p, batch.groups[r.group].key)
+		if err != nil {
+			return false, err
+		}
+		byContent = version >= start
+	}
+	if e.id != r.id && !byContent {
+		return true, nil
+	}
+	err := sq.readDigest(p, batch, e)
 	if batch.NoRetry && errors.Is(err, apierr.ErrStorage) {
 		return inDoubt, nil
 	}
@@ -144,7 +157,7 @@ func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, r 
 		sq.guessed = true
 		return true, nil
 	}
-	return err == nil && e.source == r.source, err
+	return err == nil && e.source == r.source && (!byContent || e.content == r.content), err
 }
 
 // versionOf returns one version of a stream, from memory or, for an old one, from the index.

@@ -25,6 +25,8 @@ type Config struct {
 	ReadBatch func(partition record.Partition, offset record.Offset, read func(record.Batch) error) error
 	// HasGaps reports whether a partition has lost events before its newest ones, so that a stream may lack some versions.
 	HasGaps func(partition record.Partition) bool
+	// StreamStart returns the first version of a stream that is not truncated.
+	StreamStart func(partition record.Partition, key []byte) (int64, error)
 }
 
 // A Sequencer decides about appends to the streams of a shard while this node leads it. It compares them with what is applied
@@ -32,7 +34,7 @@ type Config struct {
 type Sequencer struct {
 	config  Config
 	streams *lru.Cache[streamKey, streamState]
-	sources *lru.Cache[sourcePage, [pageSources]sourceHash]
+	digests *lru.Cache[digestPage, [pageDigests]digest]
 	tail    tags.Tail
 	body    []byte // of a command, reused
 	guessed bool   // during the present Check; see isSame
@@ -42,7 +44,7 @@ type Sequencer struct {
 func NewSequencer(config Config) *Sequencer {
 	q := &Sequencer{config: config}
 	q.streams = lru.New[streamKey, streamState](maxCachedStreams, q.isPinned)
-	q.sources = lru.New[sourcePage](maxSourcePages, func(*[pageSources]sourceHash) bool { return false })
+	q.digests = lru.New[digestPage](maxDigestPages, func(*[pageDigests]digest) bool { return false })
 	return q
 }
 
@@ -52,7 +54,7 @@ func (sq *Sequencer) isPinned(s *streamState) bool { return s.pinnedUntil > sq.c
 // Clear forgets everything that was proposed.
 func (sq *Sequencer) Clear() {
 	sq.streams.Clear()
-	sq.sources.Clear()
+	sq.digests.Clear()
 	sq.tail = tags.Tail{}
 }
 
@@ -115,7 +117,7 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		}
 		if conflict {
 			batch.ConflictRecord = batch.records[group.records[0]].delta
-			return 0, fmt.Errorf("stream %q: %w", group.key, &ConflictError{Expected: group.expected, Actual: group.state.lastVersion})
+			return 0, batch.conflictError(group)
 		}
 		for _, at := range group.records {
 			if batch.records[at].stored {
@@ -124,6 +126,15 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		}
 	}
 	return stored, nil
+}
+
+// conflictError says why a group rejects its batch. The producer of a header may not know that it has sent one.
+func (b *Batch) conflictError(group *streamGroup) error {
+	conflict := &ConflictError{Expected: group.expected, Actual: group.state.lastVersion}
+	if b.Conditional {
+		return fmt.Errorf("stream %q: header %s: %w; read the stream and decide again, or %s", group.key, HeaderExpected, conflict, removeCopiedHeader)
+	}
+	return fmt.Errorf("stream %q: %w", group.key, conflict)
 }
 
 // pin loads a group's stream, and keeps it in memory until the outcome of a proposal is known.
@@ -210,7 +221,7 @@ func (sq *Sequencer) checkProduced(p record.Partition, batch *Batch, group *stre
 func (b *Batch) repeatsEarlierRecord(group *streamGroup, i int) bool {
 	r := &b.records[group.records[i]]
 	return r.id != EventID{} && slices.ContainsFunc(group.records[max(0, i-DuplicateWindow):i], func(at int32) bool {
-		return b.records[at].id == r.id && b.records[at].source == r.source
+		return b.records[at].id == r.id && b.records[at].digest == r.digest
 	})
 }
 
@@ -230,7 +241,7 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 			return 0, err
 		}
 		// In doubt it is a repeat. Otherwise it would be a conflict, which loses the rest of the batch too.
-		if same, err := sq.isSame(p, batch, &event, r, true); !same {
+		if same, err := sq.isSame(p, batch, &event, first+int64(i), r, true); !same {
 			return i, err
 		}
 		r.stored, r.original = true, event
@@ -250,7 +261,7 @@ func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *
 		}
 		group := &batch.groups[r.group]
 		state := group.state
-		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.source, proposal, batch.checksum, batch.exact}, completed)
+		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.digest, proposal, batch.checksum, batch.exact}, completed)
 		id := r.id
 		if batch.IndexSources {
 			id = id.withSource(r.source)

@@ -19,24 +19,24 @@ import (
 const (
 	// NoRetryWait is how long a batch that nobody would send again waits for a cold event that it may repeat.
 	NoRetryWait = 5 * time.Second
-	// maxSourceReads is how many stored batches LoadSources reads at a time.
-	maxSourceReads = 32
-	// The sequencer keeps the sources of half a million stored events, in pages of consecutive offsets.
-	pageSources    = 64
-	maxSourcePages = 8 << 10
+	// maxDigestReads is how many stored batches LoadDigests reads at a time.
+	maxDigestReads = 32
+	// The sequencer keeps the digests of half a million stored events, in pages of consecutive offsets.
+	pageDigests    = 64
+	maxDigestPages = 8 << 10
 )
 
-type sourcePage struct {
+type digestPage struct {
 	partition record.Partition
 	number    record.Offset
 }
 
-// readSource reads the source of an event of which the index keeps only the id. It remembers
+// readDigest reads the digest of an event of which the index keeps only the id. It remembers
 // those of the whole stored batch, which would otherwise be decoded once for each event that is sent again.
-func (sq *Sequencer) readSource(p record.Partition, batch *Batch, e *recentEvent) error {
-	e.source = cmp.Or(e.source, batch.sources[e.offset])
+func (sq *Sequencer) readDigest(p record.Partition, batch *Batch, e *recentEvent) error {
+	e.digest = cmp.Or(e.digest, batch.digests[e.offset])
 	if e.source == 0 {
-		e.source = *sq.cachedSource(p, e.offset)
+		e.digest = *sq.cachedDigest(p, e.offset)
 	}
 	if e.source != 0 {
 		return nil
@@ -46,10 +46,9 @@ func (sq *Sequencer) readSource(p record.Partition, batch *Batch, e *recentEvent
 			if err != nil {
 				return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 			}
-			_, source := EventIdentity(&r)
-			offset, hash := stored.Offset(&r), hashSource(source)
-			if *sq.cachedSource(p, offset) = hash; offset == e.offset {
-				e.source = hash
+			offset, sums := stored.Offset(&r), digestOf(&r)
+			if *sq.cachedDigest(p, offset) = sums; offset == e.offset {
+				e.digest = sums
 			}
 		}
 		if e.source == 0 {
@@ -59,41 +58,40 @@ func (sq *Sequencer) readSource(p record.Partition, batch *Batch, e *recentEvent
 	})
 }
 
-func (sq *Sequencer) cachedSource(p record.Partition, offset record.Offset) *sourceHash {
-	key := sourcePage{p, offset / pageSources}
-	page := sq.sources.Get(key)
+func (sq *Sequencer) cachedDigest(p record.Partition, offset record.Offset) *digest {
+	key := digestPage{p, offset / pageDigests}
+	page := sq.digests.Get(key)
 	if page == nil {
-		page = sq.sources.Add(key, [pageSources]sourceHash{})
+		page = sq.digests.Add(key, [pageDigests]digest{})
 	}
-	return &page[offset%pageSources]
+	return &page[offset%pageDigests]
 }
 
-// noteSources keeps the sources of the stored events of the batch's streams, where no cache can evict them.
-func (b *Batch) noteSources(config *Config, stored record.Batch) error {
-	if b.sources == nil {
-		b.sources = map[record.Offset]sourceHash{}
+// noteDigests keeps the digests of the stored events of the batch's streams, where no cache can evict them.
+func (b *Batch) noteDigests(config *Config, stored record.Batch) error {
+	if b.digests == nil {
+		b.digests = map[record.Offset]digest{}
 	}
 	for r, err := range config.Records(stored) {
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if _, found := b.findGroup(r.Key); found {
-			_, source := EventIdentity(&r)
-			b.sources[stored.Offset(&r)] = hashSource(source)
+			b.digests[stored.Offset(&r)] = digestOf(&r)
 		}
 	}
 	return nil
 }
 
-// LoadSources reads the sources that Check may need, so that the caller waits for them instead of the
+// LoadDigests reads the digests that Check may need, so that the caller waits for them instead of the
 // sequencer. It gives up after a timeout. Other errors may concern one slice only, and Check meets them too.
-func (b *Batch) LoadSources(config *Config, p record.Partition) {
-	var mu sync.Mutex // guards b.sources
+func (b *Batch) LoadDigests(config *Config, p record.Partition) {
+	var mu sync.Mutex // guards b.digests
 	reads, ctx := errgroup.WithContext(context.Background())
-	reads.SetLimit(maxSourceReads)
+	reads.SetLimit(maxDigestReads)
 	for offset := range b.sameIDs(config, p) {
 		mu.Lock()
-		known := b.sources[offset] != 0
+		known := b.digests[offset].source != 0
 		mu.Unlock()
 		if known {
 			continue
@@ -105,10 +103,10 @@ func (b *Batch) LoadSources(config *Config, p record.Partition) {
 			err := config.ReadBatch(p, offset, func(stored record.Batch) error {
 				mu.Lock()
 				defer mu.Unlock()
-				if b.sources[offset] != 0 {
+				if b.digests[offset].source != 0 {
 					return nil
 				}
-				return b.noteSources(config, stored)
+				return b.noteDigests(config, stored)
 			})
 			if errors.Is(err, apierr.ErrLoading) {
 				return err
@@ -120,7 +118,7 @@ func (b *Batch) LoadSources(config *Config, p record.Partition) {
 }
 
 // sameIDs yields the offsets of the recent events that have the stream and id of a record without an
-// expected version, if Check will read them.
+// expected version.
 func (b *Batch) sameIDs(config *Config, p record.Partition) iter.Seq[record.Offset] {
 	return func(yield func(record.Offset) bool) {
 		for _, group := range b.groups {
@@ -131,8 +129,8 @@ func (b *Batch) sameIDs(config *Config, p record.Partition) iter.Seq[record.Offs
 			versions, _ := config.Index.Versions(p, group.key, -1, 2*DuplicateWindow, true)
 			for _, v := range versions {
 				hasID := func(at int32) bool {
-					r := &b.records[at] // Records without an id are recognized by the batch that they came in.
-					return r.id == v.EventID || b.identified < b.count && r.id.withSource(r.source) == v.EventID
+					r := &b.records[at]
+					return r.id == v.EventID || r.id.withSource(r.source) == v.EventID
 				}
 				if v.EventID != (EventID{}) && slices.ContainsFunc(group.records, hasID) && !yield(v.Offset) {
 					return
