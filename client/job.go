@@ -68,7 +68,7 @@ func (p *Producer) Send(ctx context.Context, job Job) (id string, err error) {
 // ID returns the id of the job or event, which is the same in each delivery. For a record without the
 // header ce_id, it returns TOPIC/PARTITION/OFFSET. Events of different streams can have the same id.
 func (m *Message) ID() string {
-	if id, _ := m.Header(jobIDHeader); len(id) > 0 {
+	if id, _ := m.LastHeader(jobIDHeader); len(id) > 0 {
 		return string(id)
 	}
 	return fmt.Sprintf("%s/%d/%d", m.Topic, m.Partition, m.Offset)
@@ -76,7 +76,7 @@ func (m *Message) ID() string {
 
 // isEarly reports whether a message has arrived before it is due, by more than clocks usually differ.
 func (m *Message) isEarly() bool {
-	text, _ := m.Header(dueHeader)
+	text, _ := m.LastHeader(dueHeader)
 	if len(text) == 0 || len(text) > len("9999999999999") { // Longer values are not milliseconds.
 		return false
 	}

@@ -38,6 +38,17 @@ func (r *Record) Header(name string) ([]byte, bool) {
 	return nil, false
 }
 
+// LastHeader returns the value of the last header with that name. Use it for the attributes of an event, such
+// as ce_type: a stream processor adds its own after those that it has copied, and the server uses the last.
+func (r *Record) LastHeader(name string) ([]byte, bool) {
+	for i := len(r.Headers) - 1; i >= 0; i-- {
+		if r.Headers[i].Name == name {
+			return r.Headers[i].Value, true
+		}
+	}
+	return nil, false
+}
+
 func (r *Record) toKafka() *kgo.Record {
 	k := &kgo.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Timestamp: r.Time}
 	for _, h := range r.Headers {

@@ -32,7 +32,7 @@ func (e *Event) TraceContext(ctx context.Context) context.Context {
 
 // traceParent prefers the attribute of an event to the header of Kafka's instrumentations, as services do.
 func (r *Record) traceParent() string {
-	value, found := r.Header("ce_" + spans.Header)
+	value, found := r.LastHeader("ce_" + spans.Header)
 	if !found {
 		value, _ = r.Header(spans.Header)
 	}

@@ -25,10 +25,10 @@ func (e *Event) Truncation() (t Truncation, ok bool) {
 
 // Truncation returns the truncation that the record announces, if it is such a marker.
 func (r *Record) Truncation() (t Truncation, ok bool) {
-	if kind, _ := r.Header("ce_type"); string(kind) != TruncatedType {
+	if kind, _ := r.LastHeader("ce_type"); string(kind) != TruncatedType {
 		return t, false
 	}
-	source, _ := r.Header("ce_source")
+	source, _ := r.LastHeader("ce_source")
 	return parseTruncation(string(source), r.Value)
 }
 
@@ -46,6 +46,6 @@ func (r *Record) Erased() bool {
 	if r.Value != nil {
 		return false
 	}
-	erased, _ := r.Header("ce_erased")
+	erased, _ := r.LastHeader("ce_erased")
 	return string(erased) == "true"
 }

@@ -33,7 +33,7 @@ func findProvider(ctx context.Context, log audit.Log) (registered provider.Regis
 		return registered, err
 	}
 	err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
-		if kind, _ := r.Header(event.HeaderType); string(kind) != "provider.registered" || r.Erased() {
+		if kind, _ := r.LastHeader(event.HeaderType); string(kind) != "provider.registered" || r.Erased() {
 			return nil
 		}
 		return json.Unmarshal(r.Value, &registered)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/tags"
 )
@@ -22,7 +24,7 @@ const maxReadDepth = 9990
 
 // appendEvent appends the record as a CloudEvent. If the record's value already is one (structured
 // mode), that is used. A record without CloudEvents headers gets its position as id, and "record"
-// as type.
+// as type. Of several headers with one name, the last counts.
 func appendEvent(b []byte, topic string, e *broker.StreamEvent) []byte {
 	var content, typed string
 	var form cloudevents.Form
@@ -42,9 +44,12 @@ func appendEvent(b []byte, topic string, e *broker.StreamEvent) []byte {
 		}
 	}
 	w := eventWriter{b: append(b, `{"specversion":"1.0"`...), names: make([]string, 0, 16)}
-	for _, header := range e.Headers {
+	for i, header := range e.Headers {
 		name, ok := strings.CutPrefix(string(header.Key), headerPrefix)
 		if !ok || !cloudevents.IsName(name) || name == "specversion" || name == "datacontenttype" || name == "data" {
+			continue
+		}
+		if slices.ContainsFunc(e.Headers[i+1:], func(later record.Header) bool { return bytes.Equal(later.Key, header.Key) }) {
 			continue
 		}
 		a := attribute{name: name, text: string(header.Value)}

@@ -36,15 +36,16 @@ const (
 )
 
 // Describe returns the type of the event in a record, and its comma-separated tags. Filters and the
-// index both use it, so a read and a condition always agree about an event.
+// index both use it, so a read and a condition always agree about an event. Of several headers with
+// one name, the last counts.
 func Describe(headers []record.Header, value []byte) (eventType, list string) {
 	var typeHeader, tagsHeader, content []byte
 	isData := false
 	for _, h := range headers {
 		switch key := h.Key; {
-		case string(key) == "ce_type" && len(typeHeader) == 0:
+		case string(key) == "ce_type":
 			typeHeader = h.Value
-		case string(key) == "ce_tags" && tagsHeader == nil:
+		case string(key) == "ce_tags":
 			tagsHeader = h.Value
 		case string(key) == "content-type":
 			content = h.Value

@@ -20,8 +20,8 @@ func (a *auditor) visit(r *client.Record, late bool) {
 		return
 	}
 	e := event.StoredEvent{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Time}
-	err := e.Decode(r.Header, r.Value) // It sets the id and the type of an erased event before it fails.
-	origin, _ := r.Header("ce_causationorigin")
+	err := e.Decode(r.LastHeader, r.Value) // It sets the id and the type of an erased event before it fails.
+	origin, _ := r.LastHeader("ce_causationorigin")
 	f := &fact{
 		topic: r.Topic, stream: stream.key, partition: r.Partition, offset: r.Offset, time: e.Time, late: late, erased: r.Erased(),
 		kind: e.Type, id: e.ID, cause: e.Causation, origin: string(origin), correlation: cmp.Or(e.Correlation, e.ID),

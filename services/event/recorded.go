@@ -50,7 +50,7 @@ type StoredEvent struct {
 	Value   []byte
 }
 
-// Headers returns the value of a record's first header with a name.
+// Headers returns the value of a record's last header with a name, as client.Record.LastHeader does.
 type Headers func(name string) ([]byte, bool)
 
 // Decode sets the fields from ID to Value from a record's headers and value. The position in the log must be set. The

@@ -66,7 +66,7 @@ func (c *Core) otherID(in *Input) string {
 	if c.definition.sources[in.Topic] == nil {
 		return untrustedID(&in.StoredEvent, in.ID)
 	}
-	if id, _ := in.record.Header(event.HeaderID); strings.HasPrefix(in.Source, event.Source("")) {
+	if id, _ := in.record.LastHeader(event.HeaderID); strings.HasPrefix(in.Source, event.Source("")) {
 		return string(id)
 	}
 	return in.ID
@@ -78,7 +78,7 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	if e.Topic != c.definition.Topic || e.Causation == "" || e.Foreign {
 		return
 	}
-	origin, found := r.Header("ce_" + originAttribute)
+	origin, found := r.LastHeader("ce_" + originAttribute)
 	storeWatermarks(tx, r, e.Stream)
 	if !found && e.ID == event.StepID(c.definition.StoredName(), e.Type, e.Stream) {
 		// The event records the outcome of a plain Effect, or an earlier release has not named its call.

@@ -44,7 +44,7 @@ func (d *Decider) Return(result any) error {
 
 // rememberResult stores the result that the event of a command carries.
 func (c *Core) rememberResult(tx *state.Tx, r *client.Record, e *event.StoredEvent) {
-	if result, found := r.Header("ce_" + resultAttribute); found && !c.isErased(tx, e.Topic, e.Stream) {
+	if result, found := r.LastHeader("ce_" + resultAttribute); found && !c.isErased(tx, e.Topic, e.Stream) {
 		commandResults.Put(tx, string(result), e.Stream, e.Causation)
 	}
 }

@@ -25,10 +25,10 @@ const (
 )
 
 func isCallStart(r *client.Record) bool {
-	if eventType, _ := r.Header(event.HeaderType); string(eventType) != callStartedType {
+	if eventType, _ := r.LastHeader(event.HeaderType); string(eventType) != callStartedType {
 		return false
 	}
-	source, _ := r.Header(event.HeaderSource)
+	source, _ := r.LastHeader(event.HeaderSource)
 	return string(source) == callStartedSource
 }
 
@@ -38,7 +38,7 @@ func (c *Core) decodeCallStart(e *event.StoredEvent, r *client.Record) {
 		return
 	}
 	text := func(name string) string {
-		value, _ := r.Header(name)
+		value, _ := r.LastHeader(name)
 		return string(value)
 	}
 	e.ID, e.Correlation, e.TraceParent = text(event.HeaderID), text(event.HeaderCorrelation), text(event.HeaderTraceParent)

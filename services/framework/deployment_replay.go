@@ -79,7 +79,7 @@ func (h *historyReplay) flush() error {
 // trace notes the outcomes in an event that has just been folded, and whether the fold knows their keys.
 func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 	i, _ := slices.BinarySearchFunc(h.records, e.Offset, func(r client.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
-	origin, _ := h.records[i].Header("ce_" + originAttribute)
+	origin, _ := h.records[i].LastHeader("ce_" + originAttribute)
 	responding, _ := possibleCalls.Get(tx, e.Stream, e.Causation)
 	for _, effect := range h.effects {
 		ended, recorded := readJournal(e.Effects, effect)

@@ -43,8 +43,8 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		if r.Topic != c.definition.Topic {
 			unwrapOf(c.decoders[r.Topic].Writer, r)
 		}
-		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
-		if attribute, found := r.Header("ce_" + journalAttribute); found && r.Topic == c.definition.Topic {
+		err = e.DecodeBy(c.decoders[r.Topic], r.LastHeader, r.Value)
+		if attribute, found := r.LastHeader("ce_" + journalAttribute); found && r.Topic == c.definition.Topic {
 			e.Effects = c.decodeJournal(e.ID, attribute)
 		}
 	}

@@ -71,8 +71,8 @@ func (l *inputLoop) isOthers(t *term, r *client.Record, rules map[string]routing
 	if len(rules) == 0 {
 		return false
 	}
-	eventType, _ := r.Header(event.HeaderType)
-	source, _ := r.Header(event.HeaderSource)
+	eventType, _ := r.LastHeader(event.HeaderType)
+	source, _ := r.LastHeader(event.HeaderSource)
 	rule, fixed := rules[l.core.names[reaction{Topic: r.Topic, Type: string(eventType)}]]
 	trusted := l.definition.trusted[r.Topic]
 	if !fixed || isStructured(r) || string(eventType) == client.TruncatedType || trusted != nil && string(source) != event.Source(trusted.writer) {

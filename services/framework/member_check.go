@@ -43,7 +43,7 @@ func (d *Definition) newMemberCheck() memberCheck {
 
 func (samples memberCheck) run(s *env, records []client.Record) {
 	for i := 0; i < len(records) && len(samples) > 0; i++ {
-		eventType, _ := records[i].Header(event.HeaderType)
+		eventType, _ := records[i].LastHeader(event.HeaderType)
 		last := samples[reaction{Topic: records[i].Topic, Type: string(eventType)}]
 		if last == nil || records[i].Marker || records[i].Time.Sub(last.at) < memberCheckPeriod {
 			continue

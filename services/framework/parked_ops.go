@@ -150,7 +150,7 @@ func ParkedOf(tx *state.Tx, limit int) (ParkedReport, error) {
 
 func recordOf(p *state.Parked) ParkedRecord {
 	r := p.Record()
-	kind, _ := r.Header(event.HeaderType)
+	kind, _ := r.LastHeader(event.HeaderType)
 	reason := p.Reason
 	if reason == "" {
 		reason = behindReason

@@ -61,7 +61,7 @@ func (p *personalTypes) exposes(r *client.Record) bool {
 	if !p.used {
 		return false
 	}
-	eventType, _ := r.Header(event.HeaderType)
+	eventType, _ := r.LastHeader(event.HeaderType)
 	encrypted := p.encrypted[[2]string{r.Topic, string(eventType)}]
 	return encrypted != nil && !encrypted(r.Value)
 }

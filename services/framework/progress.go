@@ -63,7 +63,7 @@ func (c *Core) Confirm(draft *Draft) {
 
 // storeWatermarks adds those of an event to its stream.
 func storeWatermarks(tx *state.Tx, r *client.Record, stream string) {
-	text, _ := r.Header("ce_" + watermarkAttribute)
+	text, _ := r.LastHeader("ce_" + watermarkAttribute)
 	for _, w := range progress.ParseWatermarks(string(text)) {
 		tx.SetWatermarks(stream, w.Partition, progress.ParseWatermarks(tx.Watermarks(stream, w.Partition)).With(&w).String())
 	}

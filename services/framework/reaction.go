@@ -81,7 +81,7 @@ func (s sources) topics() []string { return slices.Sorted(maps.Keys(s)) }
 
 // skips reports whether a record is in one of the topics and has a type that is not declared.
 func (s sources) skips(r *client.Record) bool {
-	eventType, _ := r.Header(event.HeaderType)
+	eventType, _ := r.LastHeader(event.HeaderType)
 	return s[r.Topic] != nil && s[r.Topic][string(eventType)] == nil
 }
 
@@ -152,7 +152,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 		return fmt.Errorf("%s partition %d offset %d: %w: %w", r.Topic, r.Partition, r.Offset, err, event.ErrUnreadable)
 	}
 	text := func(name string) string {
-		value, _ := r.Header(name)
+		value, _ := r.LastHeader(name)
 		return string(value)
 	}
 	e.Type, e.Source, e.Value = text(event.HeaderType), text(event.HeaderSource), r.Value

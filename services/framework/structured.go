@@ -17,11 +17,11 @@ var errMalformedStructured = errors.New("the value is not a CloudEvent with an i
 
 // isStructured reports whether a record's value is a whole CloudEvent, by the rule of the HTTP API.
 func isStructured(r *client.Record) bool {
-	contentType, _ := r.Header(event.HeaderContentType)
+	contentType, _ := r.LastHeader(event.HeaderContentType)
 	if len(contentType) < len(cloudevents.Structured) {
 		return false
 	}
-	_, hasForm := r.Header(cloudevents.HeaderData)
+	_, hasForm := r.LastHeader(cloudevents.HeaderData)
 	return !hasForm && cloudevents.MediaType(string(contentType)) == cloudevents.Structured
 }
 
@@ -70,7 +70,7 @@ func (s sources) unwrap(r *client.Record) error {
 func unwrapOf(writer string, r *client.Record) {
 	if isStructured(r) {
 		binary, err := inBinaryMode(*r)
-		if source, _ := binary.Header(event.HeaderSource); err == nil && string(source) == event.Source(writer) {
+		if source, _ := binary.LastHeader(event.HeaderSource); err == nil && string(source) == event.Source(writer) {
 			*r = binary
 		}
 	}
@@ -78,7 +78,7 @@ func unwrapOf(writer string, r *client.Record) {
 
 // quotedText returns the JSON of a record's value, if the HTTP API shows that value as text.
 func quotedText(r *client.Record) ([]byte, bool) {
-	if form, _ := r.Header(cloudevents.HeaderData); cloudevents.Form(form) != cloudevents.FormText {
+	if form, _ := r.LastHeader(cloudevents.HeaderData); cloudevents.Form(form) != cloudevents.FormText {
 		return nil, false
 	}
 	quoted, err := json.Marshal(string(r.Value))

@@ -44,7 +44,7 @@ func (w *streamWriter) startDecision(t *task) (context.Context, trace.Span) {
 	if in.record != nil {
 		ctx, span := w.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
 			attribute.String("messaging.consumer.group.name", w.definition.StoredName()+"."+w.definition.Topic))...)
-		if id, _ := in.record.Header(event.HeaderID); isText(string(id)) && len(id) > 0 {
+		if id, _ := in.record.LastHeader(event.HeaderID); isText(string(id)) && len(id) > 0 {
 			span.SetAttributes(attribute.String("messaging.message.id", string(id)), attribute.String("cloudevents.event_type", in.Type))
 		}
 		return ctx, span

@@ -87,7 +87,7 @@ func (t *trustedTopic) route(e *event.StoredEvent) (err error) {
 
 // skips is like sources.skips. t may be nil.
 func (t *trustedTopic) skips(r *client.Record) bool {
-	eventType, _ := r.Header(event.HeaderType)
+	eventType, _ := r.LastHeader(event.HeaderType)
 	return t != nil && t.reactions != nil && t.reactions[string(eventType)] == nil
 }
 
@@ -98,7 +98,7 @@ func (c *Core) ignores(r *client.Record) bool {
 	if t == nil || c.parkedEvents.Load()+c.parkedInputs.Load() > 0 {
 		return false
 	}
-	eventType, _ := r.Header(event.HeaderType)
-	source, _ := r.Header(event.HeaderSource)
+	eventType, _ := r.LastHeader(event.HeaderType)
+	source, _ := r.LastHeader(event.HeaderSource)
 	return t.reactions[string(eventType)] == nil && c.decoders[r.Topic].Types[string(eventType)] != nil && string(source) == event.Source(t.writer)
 }

@@ -72,10 +72,10 @@ func (s *Service) confirm(ctx context.Context, m *client.Message) error {
 // decode returns a message's event. It is nil if the event is erased, is of another type, or was
 // not written by the order service.
 func decode(m *client.Message) (event.Event, error) {
-	if kind, _ := m.Header(event.HeaderType); m.Erased() || string(kind) != (event.OrderShipped{}).EventType() {
+	if kind, _ := m.LastHeader(event.HeaderType); m.Erased() || string(kind) != (event.OrderShipped{}).EventType() {
 		return nil, nil
 	}
 	stored := event.StoredEvent{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
-	err := stored.Decode(m.Header, m.Value)
+	err := stored.Decode(m.LastHeader, m.Value)
 	return stored.Data, err
 }

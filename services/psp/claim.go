@@ -104,7 +104,7 @@ func hasPayments(ctx context.Context, log *client.Client, kinds ...event.Event) 
 		return false, err
 	}
 	err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
-		name, _ := r.Header(event.HeaderType)
+		name, _ := r.LastHeader(event.HeaderType)
 		if slices.ContainsFunc(kinds, func(kind event.Event) bool { return kind.EventType() == string(name) }) {
 			return errFound
 		}

@@ -17,12 +17,12 @@ const maxInlineLength = 240;
 const maxStoryId = 1000;
 
 /**
- * Returns the text of the first header whose name matches.
+ * Returns the text of the last header whose name matches.
  * @param {Contents} record
  * @param {RegExp} name
  */
 export function headerOf(record, name) {
-  return record.headers.find((header) => name.test(header.name ?? ''))?.value ?? '';
+  return record.headers.findLast((header) => name.test(header.name ?? ''))?.value ?? '';
 }
 
 /**

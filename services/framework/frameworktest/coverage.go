@@ -63,7 +63,7 @@ func (c coverage) reach(s *service, kind, topic, name string) {
 
 // reachFolds notes the folds that get a record.
 func (c coverage) reachFolds(services []*service, r *client.Record) {
-	eventType, _ := r.Header(event.HeaderType)
+	eventType, _ := r.LastHeader(event.HeaderType)
 	for _, s := range services {
 		if s.newest().Topic == r.Topic {
 			c.reach(s, "Event", "", string(eventType))

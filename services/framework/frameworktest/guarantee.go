@@ -22,14 +22,14 @@ type decision struct {
 func hasEvents(d decision) bool { return d.events > 0 }
 
 func identityOf(r *client.Record) string {
-	if id, found := r.Header(event.HeaderID); found {
+	if id, found := r.LastHeader(event.HeaderID); found {
 		return fmt.Sprintf("%s %q %s", r.Topic, r.Key, id)
 	}
 	return fmt.Sprintln(r.Topic, r.Partition, r.Offset)
 }
 
 func describe(r *client.Record) string {
-	eventType, _ := r.Header(event.HeaderType)
+	eventType, _ := r.LastHeader(event.HeaderType)
 	return fmt.Sprintf("%s/%s %s %s", r.Topic, r.Key, eventType, r.Value)
 }
 

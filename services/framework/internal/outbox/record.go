@@ -19,11 +19,11 @@ const (
 
 // IsRecord reports whether a record has changes. The start record of a condition's call has the same type, but no cause.
 func IsRecord(r *client.Record) bool {
-	if eventType, _ := r.Header(event.HeaderType); string(eventType) != Type {
+	if eventType, _ := r.LastHeader(event.HeaderType); string(eventType) != Type {
 		return false
 	}
-	source, _ := r.Header(event.HeaderSource)
-	cause, _ := r.Header(event.HeaderCausation)
+	source, _ := r.LastHeader(event.HeaderSource)
+	cause, _ := r.LastHeader(event.HeaderCausation)
 	return string(source) == Source && len(cause) > 0
 }
 

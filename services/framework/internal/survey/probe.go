@@ -191,8 +191,8 @@ func (s *Survey) writerOf(ctx context.Context, d *Component) (writer string, err
 		return "", err
 	}
 	err = s.scan(ctx, retained, s.progress(d.Release.Topic, retained.end, retained.start), func(r *client.Record) error {
-		source, _ := r.Header(event.HeaderSource)
-		_, isDecision := r.Header("ce_" + OriginAttribute)
+		source, _ := r.LastHeader(event.HeaderSource)
+		_, isDecision := r.LastHeader("ce_" + OriginAttribute)
 		switch name, isService := strings.CutPrefix(string(source), event.Source("")); {
 		case isService && name == d.Writer:
 			writer = d.Release.Name
