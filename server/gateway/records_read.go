@@ -64,7 +64,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 		resume()
 	}
 	contentType := contentJSON
-	if isLines(r.Header("Accept")) {
+	if prefersToPage(r.Header("Accept"), isLines) {
 		contentType = contentLines
 	}
 	return s.respondWithDecodedScan(r, contentType, read.Limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {

@@ -8,7 +8,6 @@ import (
 	"io"
 	"math"
 	"runtime"
-	"strings"
 	"sync"
 	"time"
 
@@ -60,14 +59,9 @@ func newSubscriptions(config *Config) subscriptions {
 	}
 }
 
-// wantsEventStream reports whether a request asks for server-sent events.
+// wantsEventStream reports whether a request prefers server-sent events to a page.
 func wantsEventStream(r *httpserver.Request) bool {
-	for accepted := range strings.SplitSeq(string(r.HTTP.Request.Header.Peek("Accept")), ",") {
-		if media, _, _ := strings.Cut(accepted, ";"); strings.EqualFold(strings.TrimSpace(media), contentEventStream) {
-			return r.HTTP.IsGet()
-		}
-	}
-	return false
+	return r.HTTP.IsGet() && prefersToPage(r.Header("Accept"), func(media string) bool { return media == contentEventStream })
 }
 
 // checkSubscribable rejects the parameters that only a single read can honor.

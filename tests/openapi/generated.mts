@@ -10,7 +10,7 @@ const client = createClient<paths>({ baseUrl: process.argv[2] });
 const route = '/v1/topics/{topic}/streams/{stream}';
 const path = { topic: 'orders', stream: 'typescript' };
 const body: operations['append']['requestBody']['content']['application/json'] = [
-  { specversion: '1.0', id: 'a1', type: 'order.placed', source: '/me', data: { total: 12900 } },
+  { specversion: '1.0', id: 'a1', type: 'order.placed', source: '/me', channel: 'web', data: { total: 12900 } },
 ];
 
 const appended = await client.POST(route, { params: { path, header: { 'Expected-Version': 'none' } }, body });
