@@ -46,8 +46,8 @@ func TestSeries(t *testing.T) {
 	got := text(t, r)
 	checkLines(t, got,
 		"# HELP stela_things_total Things.", "# TYPE stela_things_total counter",
-		`stela_things_total{kind="a"} 3`, `stela_things_total{kind="b\n`+"\ufffd"+`"} 4`,
-		"stela_open 3", `stela_read{topic="t`+"\ufffd"+`"} 1.5`,
+		`stela_things_total{kind="a"} 3`, `stela_things_total{kind="\"b\\n\\xff\""} 4`,
+		"stela_open 3", `stela_read{topic="\"t\\xff\""} 1.5`,
 		`stela_wait_seconds_bucket{le="5e-05"} 3`, `stela_wait_seconds_bucket{le="0.0001"} 4`,
 		`stela_wait_seconds_bucket{le="1"} 5`, `stela_wait_seconds_bucket{le="10"} 5`,
 		`stela_wait_seconds_bucket{le="+Inf"} 6`, "stela_wait_seconds_count 6", "stela_wait_seconds_sum 61.000101",

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -138,7 +140,7 @@ func (r *Registry) add(name, help string, labels []string, source any, read func
 	}
 	constant := make(prometheus.Labels, len(labels)/2)
 	for i := 0; i < len(labels); i += 2 {
-		constant[labels[i]] = strings.ToValidUTF8(labels[i+1], "\ufffd")
+		constant[labels[i]] = labelValue(labels[i+1])
 	}
 	added := series{
 		name:   name,
@@ -157,6 +159,15 @@ func (r *Registry) add(name, help string, labels []string, source any, read func
 	r.series = append(r.series, added)
 }
 
+// labelValue quotes a text that is not UTF-8. Different texts stay different, because two series with the same
+// labels would fail the whole scrape. A text that begins with a quotation mark is therefore quoted too.
+func labelValue(text string) string {
+	if !utf8.ValidString(text) || strings.HasPrefix(text, `"`) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
 // collector implements prometheus.Collector for a registry. It has no descriptions in advance,
 // since the functions of Observe emit different series at different times.
 type collector struct{ registry *Registry }
@@ -173,10 +184,11 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		out <- s.read(s.desc)
 	}
 	emit := func(desc *Desc, value float64, labelValues ...string) {
-		for i := range labelValues {
-			labelValues[i] = strings.ToValidUTF8(labelValues[i], "\ufffd")
+		valid := make([]string, len(labelValues))
+		for i, text := range labelValues {
+			valid[i] = labelValue(text)
 		}
-		out <- prometheus.MustNewConstMetric(desc.desc, desc.kind, value, labelValues...)
+		out <- prometheus.MustNewConstMetric(desc.desc, desc.kind, value, valid...)
 	}
 	for _, read := range reads {
 		read(emit)

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -19,7 +20,8 @@ import (
 type Group struct {
 	Name, Type, ProtocolType, State string
 	Members                         []Member
-	// Partitions are those that have a committed offset or a member, sorted by topic and number.
+	// Partitions are all those of the topics in which the group has a committed offset or a member, sorted
+	// by topic and number.
 	Partitions []GroupPartition
 }
 
@@ -33,13 +35,9 @@ type GroupPartition struct {
 	Member string        // the ID of the member that has the partition, or ""
 }
 
-// Lag returns the number of retained offsets that the group has not committed, or -1 without an offset.
-func (p *GroupPartition) Lag() int64 {
-	if p.Offset < 0 {
-		return -1
-	}
-	return max(0, int64(p.Next-max(p.Offset, p.First)))
-}
+// Lag returns the number of retained offsets that the group has not committed. Without an offset these are all
+// of them, so that a consumer that is stuck at its first record is visible.
+func (p *GroupPartition) Lag() int64 { return max(0, int64(p.Next-max(p.Offset, p.First))) }
 
 // A Span is the range of a partition's offsets, as this node knows it.
 type Span struct {
@@ -153,6 +151,7 @@ func (a *Admin) readGroup(r *rpc.Reader) (Group, error) {
 		}
 		g.Members = append(g.Members, m)
 	}
+	addOtherPartitions(positions, a.broker.View())
 	for id, position := range positions {
 		p, span, err := a.span(id)
 		if err != nil {
@@ -164,6 +163,24 @@ func (a *Admin) readGroup(r *rpc.Reader) (Group, error) {
 	}
 	slices.SortFunc(g.Partitions, func(a, b GroupPartition) int { return compareSpans(a.Span, b.Span) })
 	return g, nil
+}
+
+// addOtherPartitions completes the topics of a group's positions. A consumer that keeps crashing has neither an
+// offset in its partition nor, most of the time, a member.
+func addOtherPartitions(positions map[record.Partition]GroupPartition, view *meta.View) {
+	topics := map[*meta.Topic]bool{}
+	for id := range positions {
+		if topic, _ := view.Partition(id); topic != nil {
+			topics[topic] = true
+		}
+	}
+	for topic := range topics {
+		for _, p := range topic.Partitions {
+			if _, found := positions[p.Partition]; !found {
+				positions[p.Partition] = GroupPartition{Offset: -1}
+			}
+		}
+	}
 }
 
 func handleInspect(ctx context.Context, shard broker.CoordinatorShard, r *rpc.Reader, w *rpc.Writer) error {

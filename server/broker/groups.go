@@ -127,6 +127,11 @@ func (s *shard) checkRemoteCoordinator() error {
 	return nil
 }
 
+// HasGroups reports whether the cluster has any consumer group, as far as this node knows.
+func (b *Broker) HasGroups() bool {
+	return slices.ContainsFunc(b.dataShards(), func(s *shard) bool { return s.coordinator.HasGroups() })
+}
+
 // EachCommittedOffset visits the offsets of all groups, as far as this node has applied them.
 func (b *Broker) EachCommittedOffset(visit group.OffsetVisitor) {
 	for _, s := range b.dataShards() {

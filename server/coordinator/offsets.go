@@ -77,6 +77,13 @@ func (c *Coordinator) fetchOffsets(ctx context.Context, r *group.OffsetFetch) (g
 	return result, nil
 }
 
+// HasGroups reports whether this replica knows any group.
+func (c *Coordinator) HasGroups() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine.HasGroups()
+}
+
 // EachOffset visits the offsets that this replica has applied. visit must not call the coordinator.
 func (c *Coordinator) EachOffset(visit group.OffsetVisitor) {
 	c.mu.Lock()

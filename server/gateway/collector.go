@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -23,7 +24,7 @@ const scrapeTimeout = 2 * time.Second
 // Only one node reports each object of the cluster, so that sums over all nodes are correct: a partition's
 // leader, a group's coordinator, and for topics and brokers the leader of the metadata.
 func (s *Server) registerCollector() {
-	c := newCollector(s.config.Broker, s.config.Version)
+	c := newCollector(s.config.Broker, s.config.Admin, s.config.Version)
 	s.config.Metrics.Observe(c.node)
 	s.config.Metrics.Observe(c.cluster)
 	s.config.Metrics.Observe(c.metadata)
@@ -37,13 +38,14 @@ func (s *Server) registerCollector() {
 // A collector emits metrics that it reads from the broker.
 type collector struct {
 	broker  *broker.Broker
+	admin   *admin.Admin
 	started time.Time
 	version string
 	desc    metricDescs
 }
 
-func newCollector(b *broker.Broker, version string) *collector {
-	return &collector{broker: b, started: time.Now(), version: version, desc: newMetricDescs()}
+func newCollector(b *broker.Broker, a *admin.Admin, version string) *collector {
+	return &collector{broker: b, admin: a, started: time.Now(), version: version, desc: newMetricDescs()}
 }
 
 // node emits the metrics of this process and its replicas.

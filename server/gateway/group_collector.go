@@ -1,7 +1,9 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
+	"slices"
 
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
@@ -27,8 +29,8 @@ type groupCollector struct {
 // A groupOffset is the committed offset of a group in a partition.
 type groupOffset struct {
 	partition int32
-	offset    record.Offset
-	lag       int64 // in records, at least 0
+	offset    record.Offset // -1 for none
+	lag       int64         // in records, at least 0
 }
 
 func newGroupCollector(emit metrics.Emit, desc *metricDescs) *groupCollector {
@@ -46,7 +48,7 @@ func (g *groupCollector) allowGroup() bool {
 }
 
 // topic emits the lag of a group in a topic. It emits metrics for all partitions or for none, so that their
-// sum is never too small.
+// sum is never too small. It modifies offsets.
 func (g *groupCollector) topic(name, topic string, offsets []groupOffset) {
 	if g.topics == 0 {
 		g.topicsLeftOut++
@@ -54,13 +56,22 @@ func (g *groupCollector) topic(name, topic string, offsets []groupOffset) {
 		return
 	}
 	g.topics--
-	var sum, most, committed int64
+	var sum, most int64
 	for _, c := range offsets {
-		sum, most, committed = sum+c.lag, max(most, c.lag), committed+int64(c.offset)
+		sum, most = sum+c.lag, max(most, c.lag)
 	}
 	g.emit(g.desc.groupLag, float64(sum), name, topic)
 	g.emit(g.desc.groupLagMax, float64(most), name, topic)
-	g.emit(g.desc.exporterLagSum, float64(sum), name, topic)
+
+	// As in kafka_exporter, the other series cover only the partitions with a committed offset.
+	if offsets = slices.DeleteFunc(offsets, func(c groupOffset) bool { return c.offset < 0 }); len(offsets) == 0 {
+		return
+	}
+	var lag, committed int64
+	for _, c := range offsets {
+		lag, committed = lag+c.lag, committed+int64(c.offset)
+	}
+	g.emit(g.desc.exporterLagSum, float64(lag), name, topic)
 	g.emit(g.desc.exporterOffsetSum, float64(committed), name, topic)
 	if len(offsets) > g.partitions {
 		g.partitionsLeftOut += len(offsets)
@@ -82,7 +93,7 @@ func (g *groupCollector) collectOmitted() {
 	g.emit(g.desc.groupLeftOut, float64(g.partitionsLeftOut), "partition")
 }
 
-// groups emits the metrics of the groups that this node coordinates, ordered by name. For partitions that
+// groups emits the metrics of the groups that this node coordinates. For partitions that
 // other nodes lead, the lag is relative to the high watermark that this node knows.
 func (c *collector) groups(emit metrics.Emit) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
@@ -93,42 +104,52 @@ func (c *collector) groups(emit metrics.Emit) {
 		return
 	}
 	gc := newGroupCollector(emit, &c.desc)
+	c.sortByUrgency(listing.Groups)
 	for _, listed := range listing.Groups {
 		if ctx.Err() != nil {
-			return
-		}
-		if gc.allowGroup() {
+			gc.groupsLeftOut++
+		} else if gc.allowGroup() {
 			c.group(ctx, gc, listed.Group)
 		}
 	}
 	gc.collectOmitted()
 }
 
-func (c *collector) group(ctx context.Context, gc *groupCollector, name string) {
-	if response, err := c.broker.Group(ctx, name, &group.Describe{Group: name}); err == nil {
-		if description, ok := response.(*group.DescribeResult); ok && description != nil {
-			gc.emit(c.desc.groupMembers, float64(len(description.Members)), name)
-			gc.emit(c.desc.exporterMembers, float64(len(description.Members)), name)
-		}
-	}
-	response, err := c.broker.Group(ctx, name, &group.OffsetFetch{Group: name, All: true})
-	offsets, ok := response.(*group.FetchResult)
-	if err != nil || !ok || offsets == nil {
+// sortByUrgency puts the groups with members first, and orders them and the others by their lag. The limits
+// then leave out abandoned groups rather than stuck ones.
+func (c *collector) sortByUrgency(groups []group.ListedGroup) {
+	if len(groups) < 2 {
 		return
 	}
-	for _, topic := range offsets.Topics {
-		known := c.broker.View().TopicByName(topic.Name)
-		if known == nil {
-			continue
+	ends := map[record.Partition]record.Offset{}
+	for topic := range c.broker.View().Topics() {
+		for number, p := range topic.Partitions {
+			_, ends[p.Partition], _ = c.partitionOffsets(topic, int32(number))
 		}
-		var all []groupOffset
-		for _, p := range topic.Partitions {
-			if start, next, ok := c.partitionOffsets(known, p.Index); ok && p.Offset >= 0 {
-				all = append(all, groupOffset{partition: p.Index, offset: p.Offset, lag: max(0, int64(next-max(p.Offset, start)))})
-			}
-		}
-		if len(all) > 0 {
-			gc.topic(name, topic.Name, all)
+	}
+	lags := make(map[string]record.Offset, len(groups))
+	c.broker.EachCommittedOffset(func(name string, partition record.Partition, offset record.Offset, _ string) {
+		lags[name] += max(0, ends[partition]-offset)
+	})
+	slices.SortFunc(groups, func(a, b group.ListedGroup) int {
+		return cmp.Or(cmp.Compare(boolean(a.State == group.StateEmpty), boolean(b.State == group.StateEmpty)),
+			cmp.Compare(lags[b.Group], lags[a.Group]), cmp.Compare(a.Group, b.Group))
+	})
+}
+
+func (c *collector) group(ctx context.Context, gc *groupCollector, name string) {
+	g, err := c.admin.Group(ctx, name)
+	if err != nil {
+		return
+	}
+	gc.emit(c.desc.groupMembers, float64(len(g.Members)), name)
+	gc.emit(c.desc.exporterMembers, float64(len(g.Members)), name)
+	var offsets []groupOffset
+	for i, p := range g.Partitions {
+		offsets = append(offsets, groupOffset{partition: p.Partition, offset: p.Offset, lag: p.Lag()})
+		if i+1 == len(g.Partitions) || g.Partitions[i+1].Topic != p.Topic {
+			gc.topic(name, p.Topic, offsets)
+			offsets = offsets[:0]
 		}
 	}
 }

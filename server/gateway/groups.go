@@ -80,7 +80,7 @@ func (s *Server) groups(r *httpserver.Request) error {
 			summary.Members, summary.Lag = new(len(g.Members)), new(int64)
 			for _, p := range s.describablePartitions(r, g) {
 				summary.Topics = append(summary.Topics, p.Topic)
-				*summary.Lag += max(0, p.Lag())
+				*summary.Lag += p.Lag()
 				summary.Lags = append(summary.Lags, p.Lag())
 			}
 			if *summary.Lag == 0 {

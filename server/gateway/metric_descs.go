@@ -60,7 +60,7 @@ func newMetricDescs() metricDescs {
 
 		groupMembers:   gauge("stela_kafka_consumer_group_consumers", "Members of the group.", "group"),
 		groupCommitted: gauge("stela_kafka_consumer_group_committed_offset", "Committed offset.", "group", "topic", "partition"),
-		groupLag:       gauge("stela_kafka_consumer_group_lag", "Consumer lag in records, summed over the topic's partitions.", "group", "topic"),
+		groupLag:       gauge("stela_kafka_consumer_group_lag", "Consumer lag in records, summed over the topic's partitions. Without a committed offset, all records count.", "group", "topic"),
 		groupLagMax:    gauge("stela_kafka_consumer_group_lag_max", "The largest consumer lag in records among the topic's partitions.", "group", "topic"),
 		groupLeftOut:   gauge("stela_kafka_consumer_group_series_left_out", "Groups, topics and partitions of groups that are left out of these metrics because there are too many.", "of"),
 

@@ -85,6 +85,9 @@ func (g *InspectedGroup) size() int {
 	return n
 }
 
+// HasGroups reports whether the shard has any group. It needs no leadership.
+func (m *StateMachine) HasGroups() bool { return len(m.groups) > 0 }
+
 // An OffsetVisitor gets a group's committed offset in one partition.
 type OffsetVisitor func(group string, partition record.Partition, offset record.Offset, metadata string)
 

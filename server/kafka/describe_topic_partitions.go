@@ -70,7 +70,7 @@ func (r *request) topicsFromCursor(in *kmsg.DescribeTopicPartitionsRequest) (nam
 	slices.Sort(names)
 	names = slices.Compact(names)
 	if len(in.Topics) == 0 {
-		for topic := range r.broker().View().Topics() {
+		for topic := range r.allTopics() {
 			names = append(names, topic.Name)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"iter"
 	"slices"
 	"time"
 
@@ -74,7 +75,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 	}
 	m := metadataResponse{request: r, in: in, brokers: brokers, replicas: replicas, standIn: standIn}
 	if in.Topics == nil || in.Version == 0 && len(in.Topics) == 0 {
-		for topic := range r.broker().View().Topics() {
+		for topic := range r.allTopics() {
 			if !m.reserve(topic.Name, len(topic.Partitions)) {
 				return nil
 			}
@@ -104,6 +105,18 @@ func (r *request) awaitMetadata() {
 	ctx, cancel := context.WithTimeout(r.ctx, r.broker().Stretch(metadataTimeout))
 	defer cancel()
 	r.broker().Metadata().AwaitMetadata(ctx)
+}
+
+// allTopics returns the topics for a request that names none. As on Kafka, they include __consumer_offsets
+// once there is a group, so this counts as a request for that topic.
+func (r *request) allTopics() iter.Seq[*meta.Topic] {
+	b := r.broker()
+	if b.View().TopicByName(meta.OffsetsTopic) == nil && b.HasGroups() {
+		ctx, cancel := context.WithTimeout(r.ctx, b.Stretch(metadataTimeout))
+		defer cancel()
+		_, _ = b.Metadata().AutoCreate(ctx, meta.OffsetsTopic) // The other topics can be listed without it.
+	}
+	return b.View().Topics()
 }
 
 type metadataResponse struct {

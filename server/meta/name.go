@@ -14,11 +14,14 @@ const MaxTopicName = 249
 // reservedPrefix is the prefix of the names under which single streams can be read like topics.
 const reservedPrefix = "__stream."
 
+// OffsetsTopic is the topic in which Kafka stores committed offsets.
+const OffsetsTopic = "__consumer_offsets"
+
 // IsInternal reports whether this is the name of an internal topic. To clients all of them always exist: the first request for one
 // creates it. Clients can read them, but not write, create or delete them. Kafka's two are always empty, since this server stores
 // offsets and transactions elsewhere.
 func IsInternal(name string) bool {
-	return name == "__consumer_offsets" || name == "__transaction_state" || name == access.AuditTopic
+	return name == OffsetsTopic || name == "__transaction_state" || name == access.AuditTopic
 }
 
 const (

@@ -124,6 +124,11 @@ func Alerts() []Alert {
 			"Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}.", "Check its consumers, or adjust this threshold to the topic.",
 		},
 		{
+			// Without the series of single partitions, the lag of each topic is still reported.
+			"StelaConsumerLagOmitted", `max by (job) (stela_kafka_consumer_group_series_left_out{of!="partition"}) > 0`, "30m", false,
+			"There are too many consumer groups, so the metrics omit the lag of some.", "Delete abandoned groups with 'stela group delete'.",
+		},
+		{
 			// A busy queue often has a few letters on their way, so only a queue that stores none is stuck.
 			"StelaDeadLettersStuck", "max by (job, queue) (stela_queue_dying_records > 0 and changes(stela_queue_dead_letters[5m]) == 0)", "5m", false,
 			"Queue {{ $labels.queue }} cannot store {{ $value }} dead letters.", "'stela queue describe' has the reason.",

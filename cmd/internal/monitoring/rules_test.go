@@ -39,6 +39,9 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaTierProblem", series{"stela_tier_problem" + a: "0 1 1 0 1 1 0 0", "stela_tier_problem" + b: "0x5 1 1"}, "2m", "7m"},
 		{"StelaTierBehind", series{"stela_tier_upload_delay_seconds" + a: "10x10 70+60x10"}, "14m", "17m"},
 		{"StelaNodeChangeStuck", series{"stela_cluster_nodes_changing" + a: "1x300 0x10 1x400"}, "7h", "11h15m"},
+		{"StelaConsumerLagOmitted", series{
+			`stela_kafka_consumer_group_series_left_out{job="j",of="partition"}`: "9x80", `stela_kafka_consumer_group_series_left_out{job="j",of="group"}`: "0x40 1x40",
+		}, "60m", "75m"},
 		{"StelaDeadLettersStuck", series{
 			"stela_queue_dying_records" + queueOnA: "3x40", "stela_queue_dead_letters" + queueOnA: "0+1x20 20x20",
 		}, "20m", "32m"},

@@ -36,7 +36,7 @@ export function groupView(page) {
     { title: 'Client', minor: true, cell: (p) => shorten(clients.get(p.member) ?? '', 40) },
     { title: 'Offset', numeric: true, minor: true, cell: (p) => (p.offset < 0 ? 'none' : count(p.offset)) },
     { title: 'End', numeric: true, minor: true, cell: (p) => count(p.nextOffset) },
-    { title: 'Lag', numeric: true, sort: (p) => p.lag, cell: (p) => (p.lag < 0 ? '–' : count(p.lag)) },
+    { title: 'Lag', numeric: true, sort: (p) => p.lag, cell: (p) => count(p.lag) },
     { title: 'Trend', minor: true, cell: (p) => trends.sparkline(idOf(p)) },
     { title: 'Catches up', cell: (p) => trends.outlook(idOf(p)) },
   ];
@@ -53,7 +53,7 @@ export function groupView(page) {
   page.poll(2000, async () => {
     /** @type {Group} */
     const group = await get(path`/groups/${name}`, {}, page.signal);
-    const lag = group.partitions.reduce((sum, p) => sum + Math.max(0, p.lag), 0);
+    const lag = group.partitions.reduce((sum, p) => sum + p.lag, 0);
     trends.record([['', lag, group.partitions.map((p) => p.lag)], ...group.partitions.map((p) => /** @type {[string, number]} */ ([idOf(p), p.lag]))]);
     clients = new Map(group.members.map((m) => [m.id, m.clientId]));
     page.setTitle(name || '(empty name)', {
