@@ -19,7 +19,7 @@ func (c *Core) decodeOutboxRecord(e *event.StoredEvent, r *client.Record) {
 		return
 	}
 	text := func(name string) string {
-		value, _ := r.Header(name)
+		value, _ := r.LastHeader(name)
 		return string(value)
 	}
 	e.ID, e.Causation = text(event.HeaderID), text(event.HeaderCausation)
