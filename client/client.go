@@ -152,7 +152,7 @@ func (c Config) withDefaults() Config {
 		c.ClientID = DefaultID
 	}
 	if c.Dial == nil {
-		dialer := &net.Dialer{Timeout: 5 * time.Second}
+		dialer := &network.Dialer{Timeout: 5 * time.Second}
 		c.Dial = dialer.DialContext
 	}
 	if c.Logger == nil {

@@ -24,6 +24,8 @@ const (
 	// greetingGrace is the wait for further responses after the first, so that a dead machine does not
 	// delay the start of the other nodes.
 	greetingGrace = 100 * time.Millisecond
+	// resolveTimeout lets the lookups before the first greeting get past a silent name server.
+	resolveTimeout = 12 * time.Second
 )
 
 // A location says where a member listens.
@@ -93,6 +95,9 @@ func (n *Node) greetAll(listening bool) error {
 	addresses = slices.DeleteFunc(slices.Compact(addresses), func(address string) bool {
 		return address == "" || address == n.config.Listen || listening && address == n.ownAddress()
 	})
+	if !listening {
+		n.resolveAll(addresses)
+	}
 	ctx, cancel := context.WithTimeout(n.ctx, greetingTimeout)
 	defer cancel()
 	errs := make([]error, len(addresses))
@@ -119,6 +124,22 @@ func (n *Node) greetAll(listening bool) error {
 	}
 	all.Wait()
 	return cmp.Or(errs...)
+}
+
+// resolveAll waits for the lookups of some addresses. The first greeting is not repeated, so a slow lookup would
+// let a node start that must not run.
+func (n *Node) resolveAll(addresses []string) {
+	resolve := n.config.Network.Resolve
+	if resolve == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, resolveTimeout)
+	defer cancel()
+	var all sync.WaitGroup
+	for _, address := range addresses {
+		all.Go(func() { _ = resolve(ctx, address) }) // The dials report a failure.
+	}
+	all.Wait()
 }
 
 func (n *Node) runGreetings() {

@@ -58,6 +58,7 @@ func (c *Certificates) Between(below network.Network, node int32, optional bool,
 			}
 			return conn, err
 		},
+		Resolve: below.Resolve,
 		VerifyPeer: func(conn net.Conn, peer int32) error {
 			if optional && !network.IsTLS(conn) {
 				return nil

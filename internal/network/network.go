@@ -14,13 +14,16 @@ type Network struct {
 	Listen func(address string) (net.Listener, error)
 	// Dial connects. It fails when ctx ends.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Resolve waits for the lookup of the name in an address, which may take longer than a caller would wait
+	// for Dial. Nil: the network needs no lookups.
+	Resolve func(ctx context.Context, address string) error
 	// VerifyPeer returns an error unless node is at the other end of a connection between nodes. Nil: nothing proves it.
 	VerifyPeer func(conn net.Conn, node int32) error
 }
 
 // TCP returns the operating system's network.
 func TCP() Network {
-	var dialer net.Dialer
+	var dialer Dialer
 	return Network{
 		Listen: func(address string) (net.Listener, error) {
 			listener, err := net.Listen("tcp", address)
@@ -36,5 +39,6 @@ func TCP() Network {
 			}
 			return conn, nil
 		},
+		Resolve: dialer.Resolve,
 	}
 }

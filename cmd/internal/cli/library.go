@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/network"
 )
 
 // LibraryConfig returns the configuration of the Go client, for Kafka and HTTP.
@@ -39,8 +40,9 @@ func (g *Globals) LibraryConfig() (client.Config, error) {
 // responded. The client dials it only after the brokers have responded, so their node listens elsewhere.
 func dialWithGuessedHTTP(guess string) func(context.Context, string, string) (net.Conn, error) {
 	var reached atomic.Bool
+	dialer := &network.Dialer{Timeout: DialTimeout}
 	return func(ctx context.Context, protocol, address string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Timeout: DialTimeout}).DialContext(ctx, protocol, address)
+		conn, err := dialer.DialContext(ctx, protocol, address)
 		switch {
 		case address != guess:
 		case err == nil:

@@ -37,7 +37,7 @@ func (g *Globals) NodeAPI() (*NodeAPI, error) {
 	if err != nil {
 		return nil, err
 	}
-	config.Dial = (&net.Dialer{Timeout: DialTimeout}).DialContext
+	config.Dial = (&network.Dialer{Timeout: DialTimeout}).DialContext
 	web, scheme := config.HTTPClient()
 	// The login is added to every request, so a redirect would take it elsewhere.
 	web.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/redact"
 )
 
@@ -99,7 +99,7 @@ func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo
 
 // ping returns a client once a broker has responded to it.
 func ping(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
-	config.Dial = (&net.Dialer{Timeout: DialTimeout}).DialContext
+	config.Dial = (&network.Dialer{Timeout: DialTimeout}).DialContext
 	all, err := config.KafkaOptions()
 	if err != nil {
 		return nil, Usage(err)
