@@ -10,6 +10,7 @@ x-node: &node
   build:
     context: ../dist
     dockerfile: ../packaging/Containerfile
+  # Docker cannot exempt an exit status. A fenced node exits again before it opens a port or locks its data.
   restart: on-failure
   stop_grace_period: 1m
   read_only: true

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
@@ -49,11 +50,10 @@ type FencedError struct {
 // Error implements error.
 func (e *FencedError) Error() string {
 	return fmt.Sprintf("this node is fenced, because the node at %s has taken over from its cluster; %s is kept, and may have writes that the new cluster lacks: "+
-		"to read them, run 'stela recover --data %[2]s --accept-loss', and start the node on other ports without --peers, --join and --backup; "+
-		"to reuse the machine, start it with an empty directory and --join %[1]s", e.Address, e.Dir)
+		"export them with 'stela salvage DIRECTORY --data %[2]s --set-aside', and then start the node with --join %[1]s", e.Address, e.Dir)
 }
 
-// CheckNotFenced returns a *FencedError if a data directory has the mark. Only Recover removes that.
+// CheckNotFenced returns a *FencedError if a data directory has the mark.
 func CheckNotFenced(fs log.FS, dir string) error {
 	b, err := readFile(fs, fs.PathJoin(dir, fenceName), maxFenceBytes)
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -65,6 +65,15 @@ func CheckNotFenced(fs log.FS, dir string) error {
 	by := successor{Address: "ADDRESS"}
 	_ = json.Unmarshal(b, &by) // A damaged mark counts too.
 	return &FencedError{Dir: dir, Cluster: by.Cluster, Address: by.Address}
+}
+
+// LiftFence removes the mark.
+func LiftFence(fs log.FS, dir string) error {
+	err := fs.Remove(fs.PathJoin(dir, fenceName))
+	if errors.Is(err, iofs.ErrNotExist) {
+		return fmt.Errorf("the node of %s is not fenced", dir)
+	}
+	return errors.Join(err, fsync.Dir(fs, dir))
 }
 
 // A fence stops its node when another cluster has taken over.

@@ -27,16 +27,25 @@ const takingOverName = "taking-over"
 // A supervisor repeats the start for ever, and would otherwise take over as soon as the link fails for a moment.
 const refusedName = "take-over-refused"
 
+// SkipUnresolvedName is an empty file with which the operator declares the former nodes gone whose names cannot
+// be looked up. It lasts as long as the file taking-over.
+const SkipUnresolvedName = "skip-unresolved"
+
 // ErrFormerClusterWorks says that a node of the cluster that a take-over would replace has a leader.
 var ErrFormerClusterWorks = errors.New("the cluster still works")
 
 // NoteTakeOver makes the next start ask the former nodes again, if there are any. It must be called before the
 // directory can start as their successor, since the power may fail at any time.
-func NoteTakeOver(fs log.FS, dir string, former map[int32]string) error {
+func NoteTakeOver(fs log.FS, dir string, former map[int32]string, skipUnresolved bool) error {
 	if len(former) == 0 {
 		return nil
 	}
-	if err := fs.RemoveAll(fs.PathJoin(dir, refusedName)); err != nil {
+	skip := fs.PathJoin(dir, SkipUnresolvedName)
+	err := errors.Join(fs.RemoveAll(fs.PathJoin(dir, refusedName)), fs.RemoveAll(skip))
+	if err == nil && skipUnresolved {
+		err = writeFile(fs, skip, nil)
+	}
+	if err != nil {
 		return err
 	}
 	b, _ := json.Marshal(former) // It has only strings and numbers.
@@ -45,7 +54,7 @@ func NoteTakeOver(fs log.FS, dir string, former map[int32]string) error {
 
 // ConfirmTakeOver calls check at the first start after NoteTakeOver, and at each start until that succeeds.
 // After ErrFormerClusterWorks, it fails until the operator deletes a file or repeats the take-over.
-func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) error) error {
+func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string, skipUnresolved bool) error) error {
 	path := fs.PathJoin(dir, takingOverName)
 	b, err := readFile(fs, path, maxRegistryBytes)
 	if errors.Is(err, iofs.ErrNotExist) {
@@ -57,7 +66,7 @@ func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) 
 	var former map[int32]string
 	_ = json.Unmarshal(b, &former) // A damaged file must not prevent the start.
 	refused := fs.PathJoin(dir, refusedName)
-	advice := "to call the take-over off, move this node's directory away and start it with --join; " +
+	advice := "to call the take-over off, run 'stela recover --data " + dir + " --set-aside' and start the node with --join; " +
 		"to go on with it, stop the former nodes, whose newer writes this node lacks, and delete " + refused
 	switch _, err := fs.Stat(refused); {
 	case err == nil:
@@ -65,14 +74,16 @@ func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string) 
 	case !errors.Is(err, iofs.ErrNotExist):
 		return err
 	}
-	switch err := check(former); {
+	skip := fs.PathJoin(dir, SkipUnresolvedName)
+	_, noSkip := fs.Stat(skip)
+	switch err := check(former, noSkip == nil); {
 	case errors.Is(err, ErrFormerClusterWorks):
 		return errors.Join(fmt.Errorf("%w; %s", err, advice), writeFile(fs, refused, nil))
 	case err != nil:
 		return err
 	}
 	// The file must not return, because a node that has taken writes no longer gives way.
-	return errors.Join(fs.Remove(path), fsync.Dir(fs, dir))
+	return errors.Join(fs.Remove(path), fs.RemoveAll(skip), fsync.Dir(fs, dir))
 }
 
 // noteAddresses stores the addresses of the cluster's nodes. The node does not need the file, so a failure is

@@ -40,7 +40,7 @@ func ReadRestoring(fs log.FS, dir string) ([]byte, error) {
 // ClearRestore removes what a restore has written, except for its mark and the given names. It leaves other
 // files alone, which an operator may have added after an interruption.
 func ClearRestore(fs log.FS, dir string, keep []string) error {
-	for _, name := range []string{identityName, registryName, takingOverName, raftDir, "index", "log"} {
+	for _, name := range []string{identityName, registryName, takingOverName, SkipUnresolvedName, raftDir, "index", "log"} {
 		if !slices.Contains(keep, name) {
 			if err := fs.RemoveAll(fs.PathJoin(dir, name)); err != nil {
 				return err
@@ -58,7 +58,7 @@ func AbandonRestore(fs log.FS, dir string) error {
 		return err
 	}
 	err = errors.Join(mark.Sync(), mark.Close(), ClearRestore(fs, dir, nil))
-	for _, name := range []string{identityName + ".new", registryName + ".new", takingOverName + ".new", restoringName + ".new", lockName, restoringName} {
+	for _, name := range []string{identityName + ".new", registryName + ".new", takingOverName + ".new", SkipUnresolvedName + ".new", restoringName + ".new", lockName, restoringName} {
 		if err == nil {
 			err = fs.RemoveAll(fs.PathJoin(dir, name))
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	iofs "io/fs"
 	"log/slog"
 	"slices"
@@ -46,6 +47,8 @@ type RecoverConfig struct {
 	Progress *func(done, total int64)
 	// TakeOver, if set, replaces the former cluster. It also makes the recovery quick if the directory is whole.
 	TakeOver *TakeOver
+	// LiftFence lets a take-over replace the cluster that has fenced the node. Nothing else recovers a fenced node.
+	LiftFence bool
 }
 
 // A Recovery is what Recover has found.
@@ -77,49 +80,96 @@ type Recovery struct {
 	Superseded []string
 	// WasFenced says that another cluster had taken over from this node's.
 	WasFenced bool
+	// Before describes the directory as the recovery has found it.
+	Before recovery.Before
+}
+
+// A RecoveryPreview is a data directory as a recovery would leave it. The changes exist only in memory.
+type RecoveryPreview struct {
+	Recovery
+	Storage log.FS       // has the directory at its usual path
+	Fence   *FencedError // nil unless the real directory is fenced
+	lock    io.Closer
+}
+
+// Close unlocks the real directory.
+func (p *RecoveryPreview) Close() error { return p.lock.Close() }
+
+// PreviewRecovery recovers a stopped node in memory, also a fenced one. Like a take-over, it is quick if the
+// directory is whole. It ignores Accept, TakeOver and LiftFence. The caller closes the result.
+func PreviewRecovery(config RecoverConfig) (*RecoveryPreview, error) {
+	config.Accept, config.TakeOver = false, nil
+	identity, lock, err := config.open()
+	if err != nil {
+		return nil, err
+	}
+	rehearsal, found, err := rehearse(config, identity, true)
+	if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	fence, _ := errors.AsType[*FencedError](replication.CheckNotFenced(config.Storage, config.Data))
+	return &RecoveryPreview{Recovery: *found, Storage: rehearsal.fs, Fence: fence, lock: lock}, nil
 }
 
 // Recover accepts that a stopped node's directory has lost something, and that the other nodes are gone for good with what only
 // they had. The node is a cluster of its own afterwards, with what the directory holds. Nodes with empty directories may join it.
 // An error that wraps ErrRecovering says that the directory has changed, and that Recover must be repeated.
 func Recover(config RecoverConfig) (*Recovery, error) {
-	if config.Storage == nil {
-		config.Storage = log.OSFS()
-	}
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
-	}
-	fs := config.Storage
-	identity, err := replication.ReadIdentity(fs, config.Data)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return nil, fmt.Errorf("%s holds no identity, so it is not a node's data directory", config.Data)
-	}
-	if err = cmp.Or(err, replication.CheckNotRestoring(fs, config.Data)); err != nil {
-		return nil, err
-	}
-	lock, err := fs.Lock(fs.PathJoin(config.Data, "LOCK"))
+	identity, lock, err := config.open()
 	if err != nil {
-		return nil, fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", config.Data, err)
+		return nil, err
 	}
 	done, err := recoverLocked(config, identity)
 	return done, errors.Join(err, lock.Close())
 }
 
-// recoverLocked rehearses the whole recovery in memory, so that one which cannot succeed changes nothing.
-func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recovery, error) {
-	fs, dir, logger := config.Storage, config.Data, config.Logger
+// open sets the defaults, and locks the directory.
+func (c *RecoverConfig) open() (*replication.Identity, io.Closer, error) {
+	if c.Storage == nil {
+		c.Storage = log.OSFS()
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	fs := c.Storage
+	if err := replication.CheckNotSettingAside(fs, c.Data); err != nil {
+		return nil, nil, err
+	}
+	identity, err := replication.ReadIdentity(fs, c.Data)
+	if errors.Is(err, iofs.ErrNotExist) {
+		return nil, nil, fmt.Errorf("%s holds no identity, so it is not a node's data directory", c.Data)
+	}
+	if err = cmp.Or(err, replication.CheckNotRestoring(fs, c.Data)); err != nil {
+		return nil, nil, err
+	}
+	lock, err := lockData(fs, c.Data)
+	return identity, lock, err
+}
+
+// rehearse runs the whole recovery in memory. A quick one is repeated in full if the directory needs that.
+func rehearse(config RecoverConfig, identity *replication.Identity, quick bool) (*recoveringNode, *Recovery, error) {
+	logger := config.Logger
 	if config.Accept {
 		logger = slog.New(slog.DiscardHandler) // The second run logs the same.
 	}
-	newRehearsal := func(quick bool) *recoveringNode {
-		return &recoveringNode{stoppedNode: newStoppedNode(log.ReadOnlyOverlay(fs), dir, identity, logger), config: config, quick: quick}
-	}
-	rehearsal := newRehearsal(config.TakeOver != nil)
+	rehearsal := &recoveringNode{stoppedNode: newStoppedNode(log.ReadOnlyOverlay(config.Storage), config.Data, identity, logger), config: config, quick: quick}
 	found, err := rehearsal.run(rehearsal.findDamage)
-	if rehearsal.quick && (errors.Is(err, replication.ErrNotWhole) || errors.Is(err, record.ErrCorrupt) || log.IsDamage(err)) {
-		rehearsal = newRehearsal(false)
-		found, err = rehearsal.run(rehearsal.findDamage)
+	if quick && (errors.Is(err, replication.ErrNotWhole) || errors.Is(err, record.ErrCorrupt) || log.IsDamage(err)) {
+		return rehearse(config, identity, false)
 	}
+	return rehearsal, found, err
+}
+
+// recoverLocked rehearses first, so that a recovery which cannot succeed changes nothing.
+func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recovery, error) {
+	fs, dir := config.Storage, config.Data
+	// Recovered without a take-over, a fenced node would be a third cluster, to which its successor gives way.
+	if config.Accept && (!config.LiftFence || config.TakeOver == nil) {
+		if err := replication.CheckNotFenced(fs, dir); err != nil {
+			return nil, fmt.Errorf("%w; if the new cluster is lost for good, recover with --take-over --lift-fence%s", err, unchanged)
+		}
+	}
+	rehearsal, found, err := rehearse(config, identity, config.TakeOver != nil)
 	var former map[int32]string
 	if err == nil && config.TakeOver != nil && len(found.Superseded) > 0 {
 		if former, err = replication.ReadAddresses(fs, dir); err == nil {
@@ -133,7 +183,7 @@ func recoverLocked(config RecoverConfig, identity *replication.Identity) (*Recov
 	if err != nil || !config.Accept {
 		return found, err
 	}
-	if err := replication.NoteTakeOver(fs, dir, former); err != nil {
+	if err := replication.NoteTakeOver(fs, dir, former, config.TakeOver != nil && config.TakeOver.SkipUnresolved); err != nil {
 		return nil, err
 	}
 	r := &recoveringNode{stoppedNode: newStoppedNode(fs, dir, identity, config.Logger), config: config, quick: rehearsal.quick, cutDir: fs.PathJoin(dir, "log", log.CutName)}
@@ -245,6 +295,9 @@ func (r *recoveringNode) pass(mend func(*log.Log) error) (err error) {
 		return err
 	}
 	r.result.Node, r.result.Quick, r.result.Superseded, r.result.Ends = r.identity.Node, r.quick, nodes.Superseded, report.Ends
+	if !r.result.Cluster { // Only a node that had peers needs a second pass.
+		r.result.Before = report.Before
+	}
 	r.result.add(found, report)
 	return nil
 }

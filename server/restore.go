@@ -83,9 +83,9 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
 		return nil, err
 	}
-	lock, err := fs.Lock(fs.PathJoin(dir, "LOCK"))
+	lock, err := lockData(fs, dir)
 	if err != nil {
-		return nil, fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", dir, err)
+		return nil, err
 	}
 	defer lock.Close()
 	interrupted, err := checkRestoreTarget(fs, dir) // Another process may have come first.
@@ -123,7 +123,8 @@ func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, nil
 	}
-	harmless := []string{"lost+found", "LOCK", "restoring.new"} // of a new file system, or of a restore that was killed at once
+	harmless := []string{"lost+found", "LOCK", "restoring.new", ballastName} // of a new file system, of a node whose data was set aside, or of a restore that was killed at once
+	names = slices.DeleteFunc(names, replication.IsLeftBySetAside)
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(harmless, name) }) {
 		return nil, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir)
 	}
@@ -175,7 +176,7 @@ func (r *restorer) run(interrupted []byte) error {
 		err = r.withBroker(r.completeErasures)
 	}
 	if err == nil && r.config.TakeOver != nil {
-		err = replication.NoteTakeOver(fs, dir, r.from.Addresses)
+		err = replication.NoteTakeOver(fs, dir, r.from.Addresses, r.config.TakeOver.SkipUnresolved)
 	}
 	if err != nil {
 		return err

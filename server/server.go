@@ -155,11 +155,18 @@ func (s *Server) open() error {
 	if err := fsync.MkdirAll(fs, s.config.Data, private.DirMode); err != nil {
 		return err
 	}
-	lock, err := fs.Lock(fs.PathJoin(s.config.Data, "LOCK"))
+	// A supervisor that keeps starting a fenced node must not lock out the commands that deal with it.
+	if err := s.config.checkMayStart(); err != nil {
+		return err
+	}
+	lock, err := lockData(fs, s.config.Data)
 	if err != nil {
-		return fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", s.config.Data, err)
+		return err
 	}
 	s.addCloser("data directory", lock.Close)
+	if err := s.config.checkMayStart(); err != nil { // Another process may have come first.
+		return err
+	}
 	if err := s.secure(); err != nil {
 		return err
 	}
@@ -203,13 +210,13 @@ func (s *Server) listenKafka() ([]kafka.BoundListener, error) {
 	return bound, nil
 }
 
+// ballastName is the file in the data directory that reserves disk space.
+const ballastName = "ballast"
+
 func (s *Server) openStorage() error {
 	c := &s.config
 	fs := c.Storage
 	if err := replication.CheckNotRestoring(fs, c.Data); err != nil {
-		return err
-	}
-	if err := replication.CheckNotFenced(fs, c.Data); err != nil {
 		return err
 	}
 	identity, err := replication.OpenIdentity(fs, c.Data, c.Node)
@@ -225,7 +232,7 @@ func (s *Server) openStorage() error {
 	}
 	peers := known.Addresses(c.peers()) // those that have a copy of the data
 	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == members.Joining })
-	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
+	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, ballastName), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
 		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(os.DirFS("/")), Direct: c.DirectIO,

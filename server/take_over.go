@@ -18,8 +18,12 @@ import (
 	"github.com/stela-db/stela/replication"
 )
 
-// formerNodeTimeout is how long a take-over waits for the nodes of a region that has gone silent.
+// formerNodeTimeout is how long a take-over waits for the nodes of a region that has gone silent. It begins once
+// their names have been looked up.
 const formerNodeTimeout = 2 * time.Second
+
+// errUnresolved is wrapped by the error for a former node whose name cannot be looked up.
+var errUnresolved = errors.New("cannot be asked whether its cluster still works")
 
 // TakeOver makes the result of Recover or Restore replace its former cluster. The nodes of that cluster stop
 // with a *FencedError when they find a node of the new one at a peer's address, and keep their data.
@@ -29,11 +33,10 @@ type TakeOver struct {
 	// Certs is the node's directory of certificates. It is needed only if a former node responds with TLS.
 	Certs   string
 	Network network.Network // default: TCP
+	// SkipUnresolved takes a former node for gone if its name cannot be looked up, also at the first start.
+	// Otherwise that fails the take-over, because the node may be working.
+	SkipUnresolved bool
 }
-
-// FencedError is returned by New and Run, and passed to Config.Fatal, once another cluster has taken over from
-// the node's. Only Recover makes the directory usable again.
-type FencedError = replication.FencedError
 
 // A takeOverCheck keeps a take-over from replacing a cluster that works.
 type takeOverCheck struct {
@@ -47,14 +50,18 @@ type takeOverCheck struct {
 // the operator is still deciding, and the former cluster then has the only copy of its newer writes.
 func (s *Server) confirmTakeOver(superseded []string) error {
 	c := &s.config
-	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string) error {
+	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string, skipUnresolved bool) error {
 		if len(c.Peers) > 1 {
 			s.logger.Warn("this node has taken over with --peers, so the health and erasures wait until those nodes have joined with empty directories; " +
 				"if they stay away, run 'stela cluster remove' for each, and give the machines new numbers when they return; " +
 				"keep their old directories until you have read the writes that this cluster lacks")
 		}
-		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network}, c.Node, superseded, s.logger}
-		return check.run(context.Background(), former)
+		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network, SkipUnresolved: skipUnresolved}, c.Node, superseded, s.logger}
+		err := check.run(context.Background(), former)
+		if errors.Is(err, errUnresolved) {
+			return fmt.Errorf("%w; repair the name service, or create the file %s if you know that the node is down", err, c.Storage.PathJoin(c.Data, replication.SkipUnresolvedName))
+		}
+		return err
 	})
 }
 
@@ -73,6 +80,9 @@ func (c takeOverCheck) runForCommand(ctx context.Context, addresses map[int32]st
 	if errors.Is(err, replication.ErrFormerClusterWorks) {
 		return fmt.Errorf("%w; stop its nodes to replace it, or leave out --take-over for a drill%s", err, unchanged)
 	}
+	if errors.Is(err, errUnresolved) {
+		return fmt.Errorf("%w; repair the name service, or add --skip-unresolved if you know that the node is down%s", err, unchanged)
+	}
 	return err
 }
 
@@ -81,14 +91,16 @@ func (c takeOverCheck) run(ctx context.Context, addresses map[int32]string) erro
 	if len(addresses) == 0 {
 		c.logger.Warn("the addresses of the former nodes are unknown, so they were not asked whether their cluster still works")
 	}
-	ctx, cancel := context.WithTimeout(ctx, formerNodeTimeout)
-	defer cancel()
 	errs := make([]error, len(addresses))
 	var all sync.WaitGroup
 	for i, node := range slices.Sorted(maps.Keys(addresses)) {
 		all.Go(func() { errs[i] = c.ask(ctx, node, addresses[node]) })
 	}
 	all.Wait()
+	// A working cluster comes first, so that the operator is not advised to skip another of its nodes.
+	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, replication.ErrFormerClusterWorks) }); i >= 0 {
+		return errs[i]
+	}
 	return cmp.Or(errs...)
 }
 
@@ -97,6 +109,14 @@ func (c takeOverCheck) ask(ctx context.Context, node int32, address string) erro
 	if plain.Dial == nil {
 		plain = network.TCP()
 	}
+	if err := c.resolve(ctx, plain, node, address); err != nil {
+		if c.SkipUnresolved || node == c.node { // This node takes the place of the one with its number.
+			return nil
+		}
+		return fmt.Errorf("node %d at %s %w (%s)", node, address, errUnresolved, err.Error())
+	}
+	ctx, cancel := context.WithTimeout(ctx, formerNodeTimeout)
+	defer cancel()
 	cluster, hasLeader, err := replication.AskForLeader(ctx, plain, c.node, address)
 	if err != nil && requiresTLS(ctx, plain, address) {
 		var secured network.Network
@@ -112,6 +132,15 @@ func (c takeOverCheck) ask(ctx context.Context, node int32, address string) erro
 		return fmt.Errorf("%w, since node %d at %s has a leader", replication.ErrFormerClusterWorks, node, address)
 	}
 	return nil
+}
+
+// resolve waits for the lookup of an address, however long the name servers take.
+func (c takeOverCheck) resolve(ctx context.Context, over network.Network, node int32, address string) error {
+	if over.Resolve == nil {
+		return nil
+	}
+	defer time.AfterFunc(formerNodeTimeout, func() { c.logger.Warn("waiting for the name servers", "node", node, "address", address) }).Stop()
+	return over.Resolve(ctx, address)
 }
 
 func (c takeOverCheck) secure(plain network.Network) (network.Network, error) {

@@ -109,17 +109,13 @@ func TestTakeOverStopsNodesThatWereCutOff(t *testing.T) {
 		}
 
 		// The operator follows the message.
-		if found, err := Recover(RecoverConfig{Data: DefaultData, Storage: c.disks[1], Accept: true}); err != nil || !found.WasFenced {
-			t.Fatalf("%+v, %v", found, err)
+		preview, err := PreviewRecovery(RecoverConfig{Data: DefaultData, Storage: c.disks[1]})
+		noError(t, err)
+		if noError(t, preview.Close()); preview.Fence == nil || preview.Ends["t"][0] != end+1 {
+			t.Errorf("the fenced node has %+v, want the lost record at %d", preview.Recovery, end)
 		}
-		alone := c.config(1)
-		alone.Peers, alone.Join, alone.Cluster = nil, nil, ""
-		s := open(t, alone)
-		if got, want := values(t, s, "t"), fmt.Sprint(end, "=lost"); got[len(got)-1] != want {
-			t.Errorf("the fenced node has %v, want %s at the end", got, want)
-		}
-		closeNode(t, s)
-		c.disks[2] = vfs.NewMem()
+		_, err = SetAside(c.disks[2], DefaultData)
+		noError(t, err)
 		c.also(func(config *Config) { config.Peers, config.Cluster, config.Join = nil, "n2:1", []string{"n3:1"} })
 		c.start(2)
 		c.ready()
@@ -136,7 +132,7 @@ func TestAbandonedTakeOverDoesNotStopTheCluster(t *testing.T) {
 		c.takeOver(3)
 		c.pipes.UnblockAll()
 		for range 2 {
-			wantNoStart(t, c.config(3), "to call the take-over off")
+			wantStaysDown(t, c.config(3), "to call the take-over off")
 		}
 		c.wantRunning()
 		produce(t, c.leading(), "t", "production")
@@ -328,7 +324,7 @@ func TestFencedNodeDoesNotTakeOverFromItsSuccessor(t *testing.T) {
 		c.takeOver(3)
 		c.start(3)
 		wantNoStart(t, c.config(1), fenced)
-		_, err := Recover(RecoverConfig{Data: DefaultData, Storage: c.disks[1], Accept: true, TakeOver: c.takeOverAt("n1")})
+		_, err := Recover(RecoverConfig{Data: DefaultData, Storage: c.disks[1], Accept: true, TakeOver: c.takeOverAt("n1"), LiftFence: true})
 		wantErrorText(t, err, stillWorks)
 	})
 }

@@ -17,7 +17,7 @@ func groupCommands(root *cobra.Command) {
 		{"Everyday Commands:", "demo serve topic produce consume group stream queue"},
 		{"Cluster Commands:", "cluster context backup restore tier link"},
 		{"Security Commands:", "cert user acl quota"},
-		{"Troubleshooting Commands:", "debug dump recover"},
+		{"Troubleshooting Commands:", "debug dump recover salvage"},
 		{other, ""},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})

@@ -9,7 +9,8 @@
 // command.ApplySettings says which one wins.
 //
 // An error is one line on standard error with the cause and the next step. The
-// exit status is 0, 1 for a failure and 2 for wrong usage.
+// exit status is 0, 1 for a failure, 2 for wrong usage, and 3 for a node that
+// must stay down.
 package main
 
 import (

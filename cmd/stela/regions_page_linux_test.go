@@ -16,7 +16,7 @@ import (
 )
 
 // TestRegionsPage follows docs/regions.md on three secured nodes, each in a network namespace of its own.
-// The script does what the page says in prose, and must use every block.
+// The script does what the page says in prose, and must use every block. It restarts the nodes as the packaged unit says.
 func TestRegionsPage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs user namespaces; part of `make long`")
@@ -26,8 +26,11 @@ func TestRegionsPage(t *testing.T) {
 	dir := t.TempDir()
 	blocks := blocksByHeading(readPage(t, "docs/regions.md"))
 	// The page sends its readers to this section for the writes that only the old nodes have.
-	_, fenced, _ := strings.Cut(readPage(t, "docs/operations.md"), "\n### Take over from nodes that may return\n")
-	blocks["read-fenced"] = blocksByHeading("fenced\n" + fenced)["fenced-2"]
+	_, fenced, _ := strings.Cut(readPage(t, "docs/operations.md"), "\n### Salvage the writes of a fenced node\n")
+	blocks["salvage"] = blocksByHeading("fenced\n" + fenced)["fenced-1"]
+	if err := os.WriteFile(filepath.Join(dir, "stela.service"), []byte(readPage(t, "packaging/stela.service")), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.CopyFS(filepath.Join(dir, "blocks"), blocks); err != nil {
 		t.Fatal(err)
 	}

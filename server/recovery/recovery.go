@@ -19,11 +19,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/restore"
 )
 
@@ -72,6 +74,14 @@ type Report struct {
 	Newest time.Time
 	// NewestByShard has that time for each shard with records.
 	NewestByShard map[record.Shard]time.Time
+	Before        Before
+}
+
+// Before is what a reader needs to know about the history that a recovery has ended.
+type Before struct {
+	History history.ID
+	// Committing has the open transactions whose commit is decided. The next start writes their markers.
+	Committing map[producers.Key]bool
 }
 
 // A LostRange holds the records of a partition from offset From up to, but not including, To.
@@ -102,6 +112,7 @@ func Repair(config Config) (*Report, error) {
 		return nil, err
 	}
 	r.view = r.metadata.View()
+	r.Before = Before{History: r.view.Lineage().Present(), Committing: map[producers.Key]bool{}}
 	if err := r.SetTier(cmp.Or(r.TierID, r.view.TierID())); err != nil {
 		return nil, err
 	}

@@ -382,6 +382,11 @@ func (c *reconciler) report() {
 		t := c.suspects[k]
 		listed := Transaction{ID: c.producer(k.producer).id, ProducerID: k.producer, Committed: t.committed}
 		if t.committed {
+			for _, m := range t.open {
+				if !m.isGroup {
+					c.Before.Committing[producers.Key{Partition: m.partition, ID: k.producer}] = true
+				}
+			}
 			lacking := slices.DeleteFunc(slices.Clone(t.members), func(m member) bool { return !c.mayLack(m, k, t.position) })
 			for _, m := range slices.Concat(t.open, t.cut) {
 				if c.mayLack(m, k, math.MaxInt64) {

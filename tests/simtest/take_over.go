@@ -457,7 +457,11 @@ func (t *takeOverRun) fenceOldNodes() error {
 	}
 	defer c.cutOff(homeRegion)()
 	for _, m := range t.old {
-		err := c.Boot(m.id)
+		_, err := server.Recover(server.RecoverConfig{Data: dataFolder, Storage: m.disk.StartProcess(), Accept: true})
+		if m.disk.Detach(); !isFenced(err) {
+			return errors.Join(fmt.Errorf("node %d was fenced, and a careless recovery is not refused", m.id), err)
+		}
+		err = c.Boot(m.id)
 		if m.disk.Detach(); !isFenced(err) {
 			return errors.Join(fmt.Errorf("node %d was fenced, and does not say so at its next start", m.id), err)
 		}
@@ -474,7 +478,10 @@ func isFenced(err error) bool {
 func (t *takeOverRun) checkOldData(context.Context) error {
 	ends := make([]int64, workPartitions)
 	for _, m := range t.old {
-		found, err := server.Recover(server.RecoverConfig{Data: dataFolder, Storage: m.disk.StartProcess(), Tier: tierOf(storeClient{store: t.cluster.tier})})
+		found, err := server.PreviewRecovery(server.RecoverConfig{Data: dataFolder, Storage: m.disk.StartProcess(), Tier: tierOf(storeClient{store: t.cluster.tier})})
+		if err == nil {
+			err = found.Close()
+		}
 		if m.disk.Detach(); err != nil {
 			return fmt.Errorf("recover the fenced node %d: %w", m.id, err)
 		}

@@ -48,7 +48,7 @@ var layers = map[string][]string{
 	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
 	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
-	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/delivery", "server/layout", "server/meta", "server/subscription", "server/tier"},
+	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/delivery", "server/layout", "server/meta", "server/producers", "server/recovery", "server/subscription", "server/tier"},
 	"server/copies":       {"log/record", "server/streams"},
 	"server/console":      {},
 	"server/delivery":     {"log/record", "server/meta", "server/rows"},

@@ -38,7 +38,7 @@ type restoreReport struct {
 func NewRestore(g *cli.Globals) *cobra.Command {
 	var request backups.Request
 	var config server.RestoreConfig
-	var takeOver bool
+	var takeOver, skipUnresolved bool
 	cmd := &cobra.Command{
 		Use:   "restore --from LOCATION --data DIRECTORY",
 		Short: "Restore a backup, as of now or of an earlier time",
@@ -67,13 +67,15 @@ take-over is refused while they have a leader. Leave the flag out for a drill.
 				return command.Usagef("name the backup with --from, and an empty directory with --data")
 			case cmd.Flag("at").Changed && request.At == "":
 				return EmptyAt()
+			case skipUnresolved && !takeOver:
+				return command.Usagef("--skip-unresolved needs --take-over")
 			case config.Node < 1:
 				return command.Usagef("--node is %d; a node's number is 1 or more", config.Node)
 			}
 			request.Getenv, request.Progress = g.Getenv, g.Err
 			config.Unerased = OnUnerased(g, cmd, "")
 			if takeOver {
-				config.TakeOver = &server.TakeOver{Certs: g.Certs}
+				config.TakeOver = &server.TakeOver{Certs: g.Certs, SkipUnresolved: skipUnresolved}
 			}
 			return restoreBackup(cmd.Context(), g, request, config)
 		},
@@ -86,6 +88,7 @@ take-over is refused while they have a leader. Leave the flag out for a drill.
 	flags.StringVar(&config.Tier.Location, "tier", "", "an empty `location` for the new cluster's tier")
 	flags.Int32Var(&config.Node, "node", server.DefaultNode, "the number of the node that will use the directory")
 	flags.BoolVar(&takeOver, "take-over", false, "make the nodes of the old cluster stop when they return")
+	flags.BoolVar(&skipUnresolved, "skip-unresolved", false, "with --take-over, take the old nodes for gone if their names cannot be looked up")
 	return cmd
 }
 

@@ -29,8 +29,7 @@ const reportTimeout = 500 * time.Millisecond
 
 // ExitAfterReport reports a fatal error and ends the process without shutting down, at the latest after reportTimeout.
 func ExitAfterReport(w io.Writer, err error, exit func(int)) {
-	const failed = 1
-	timer := time.AfterFunc(reportTimeout, func() { exit(failed) })
+	timer := time.AfterFunc(reportTimeout, func() { exit(command.FailureStatus(err)) })
 	status := Report(w, nil, err)
 	timer.Stop()
 	exit(status)

@@ -35,6 +35,23 @@ func Usage(err error) error {
 // Usagef returns an error in the command line.
 func Usagef(format string, args ...any) error { return Usage(fmt.Errorf(format, args...)) }
 
+// A finalError ends a node that its supervisor must not start again: exit status 3.
+type finalError struct{ err error }
+
+func (e *finalError) Error() string { return e.err.Error() }
+func (e *finalError) Unwrap() error { return e.err }
+
+// Final marks err as one that no restart resolves.
+func Final(err error) error { return &finalError{err: err} }
+
+// FailureStatus returns the exit status for an error that is not one in the command line.
+func FailureStatus(err error) int {
+	if _, ok := errors.AsType[*finalError](err); ok {
+		return 3
+	}
+	return 1
+}
+
 // A hintError is an error with a next step.
 type hintError struct {
 	err    error
@@ -112,7 +129,7 @@ func Report(w io.Writer, cmd *cobra.Command, err error, explain func(error) erro
 		return 2
 	}
 	fmt.Fprintf(w, "%s: %s\n", program, line)
-	return 1
+	return FailureStatus(err)
 }
 
 // ErrAlreadyReported ends a command with status 1 and no further message.

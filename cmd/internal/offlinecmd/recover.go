@@ -53,10 +53,14 @@ type recoverRecord struct {
 	Records   int64  `json:"records"`
 }
 
+type recoverFlags struct {
+	data, tier                                            string
+	accept, takeOver, skipUnresolved, liftFence, setAside bool
+}
+
 // NewRecover returns the command 'stela recover'.
 func NewRecover(g *cli.Globals) *cobra.Command {
-	var data, location string
-	var accept, takeOver bool
+	var f recoverFlags
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Show what a stopped node has lost, or accept the loss",
@@ -76,6 +80,10 @@ data. A take-over is quick if the directory is whole. It is refused, as is the
 node's first start, while the others have a leader. Leave the flag out for a
 drill on a copy.
 
+A fenced node is not recovered; 'stela salvage' exports its last writes. If the
+take-over was a mistake, stop the new cluster, run --lift-fence on the fenced
+nodes, and --set-aside on the new ones, which then join with --join.
+
 The command also lists the transactions that the recovery ends, and the torn
 ones: committed transactions that may have lost some of their records. Except
 in a quick take-over, it reads the whole log, and lists the damaged places.
@@ -85,18 +93,53 @@ others automatically. Before accepting a loss, copy the directory if you have
 the space.`,
 		Example: `  stela recover --data /var/lib/stela
   stela recover --data /var/lib/stela --accept-loss
-  stela recover --data /var/lib/stela --accept-loss --take-over`,
+  stela recover --data /var/lib/stela --accept-loss --take-over
+  stela recover --data /var/lib/stela --lift-fence
+  stela recover --data /var/lib/stela --set-aside`,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return recoverFolder(g, data, location, accept, takeOver) },
+		RunE: func(*cobra.Command, []string) error { return f.run(g) },
 	}
-	cmd.Flags().StringVar(&data, "data", server.DefaultData, "the stopped node's data `directory`")
-	cmd.Flags().StringVar(&location, "tier", "", "the `location` of the node's tier, if it has one; slices that are missing there count as lost")
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "accept the missing data as lost, and update the data directory")
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "make the other nodes stop when they return, and skip the search for damage if the directory is whole")
+	flags := cmd.Flags()
+	flags.StringVar(&f.data, "data", server.DefaultData, "the stopped node's data `directory`")
+	flags.StringVar(&f.tier, "tier", "", "the `location` of the node's tier, if it has one; slices that are missing there count as lost")
+	flags.BoolVar(&f.accept, "accept-loss", false, "accept the missing data as lost, and update the data directory")
+	flags.BoolVar(&f.takeOver, "take-over", false, "make the other nodes stop when they return, and skip the search for damage if the directory is whole")
+	flags.BoolVar(&f.skipUnresolved, "skip-unresolved", false, "with --take-over, take the other nodes for gone if their names cannot be looked up")
+	flags.BoolVar(&f.liftFence, "lift-fence", false, "let a fenced node start again in its former cluster; with --take-over, replace the cluster that has fenced it")
+	flags.BoolVar(&f.setAside, "set-aside", false, "move the node's data to a subdirectory, so that the node can start with --join")
 	return cmd
 }
 
-func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool) error {
+func (f *recoverFlags) run(g *cli.Globals) error {
+	result := &command.Table{}
+	switch {
+	case f.skipUnresolved && !f.takeOver:
+		return command.Usagef("--skip-unresolved needs --take-over")
+	case f.setAside && (f.accept || f.takeOver || f.liftFence):
+		return command.Usagef("--set-aside gives the data up, so it cannot be used with --accept-loss, --take-over or --lift-fence")
+	case f.liftFence && f.accept != f.takeOver:
+		return command.Usagef("use --lift-fence alone after a mistaken take-over, or with both --accept-loss and --take-over if the new cluster is lost")
+	case f.setAside:
+		path, err := server.SetAside(nil, f.data)
+		if err != nil {
+			return err
+		}
+		result.Add("set aside", path+"; delete it when you no longer need it, because erasures do not reach it")
+		result.Add("next", "start the node with --join and the --raft address of a node of the running cluster")
+		return g.Print(map[string]string{"data": f.data, "setAside": path}, result)
+	case f.liftFence && !f.takeOver:
+		if err := server.LiftFence(nil, f.data); err != nil {
+			return err
+		}
+		result.Add("fence", "lifted")
+		result.Add("next", "start the node with its old flags; it is fenced again unless you have stopped the cluster that took over")
+		return g.Print(map[string]any{"data": f.data, "fenceLifted": true}, result)
+	}
+	return f.recoverFolder(g)
+}
+
+func (f *recoverFlags) recoverFolder(g *cli.Globals) error {
+	data, location, accept, takeOver := f.data, f.tier, f.accept, f.takeOver
 	if accept {
 		if err := checkOwner(data, os.Geteuid()); err != nil {
 			return err
@@ -118,9 +161,9 @@ func recoverFolder(g *cli.Globals, data, location string, accept, takeOver bool)
 			fmt.Fprintf(g.Err, "checking the log: %d of %d MiB\n", done>>20, total>>20)
 		}
 	}
-	config := server.RecoverConfig{Data: data, Tier: cold, Logger: logger, Accept: accept, Progress: &progress}
+	config := server.RecoverConfig{Data: data, Tier: cold, Logger: logger, Accept: accept, LiftFence: f.liftFence, Progress: &progress}
 	if takeOver {
-		config.TakeOver = &server.TakeOver{Certs: g.Certs}
+		config.TakeOver = &server.TakeOver{Certs: g.Certs, SkipUnresolved: f.skipUnresolved}
 	}
 	found, err := server.Recover(config)
 	if errors.Is(err, syscall.EIO) {
@@ -265,8 +308,10 @@ func (r *recoverReport) missing() string {
 }
 
 func (r *recoverReport) next() string {
-	complete := !r.Accepted && !r.Cluster && !r.WasFenced && !r.fences() && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
+	complete := !r.Accepted && !r.Cluster && !r.fences() && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
 	switch {
+	case r.WasFenced && !r.Accepted:
+		return "nothing was changed; this node is fenced, and 'stela salvage' exports the writes that the new cluster lacks"
 	case complete && len(r.Corrected) > 0:
 		return "nothing was changed; this command with --accept-loss writes the corrections"
 	case complete && len(r.Damaged) > 0:
@@ -275,15 +320,12 @@ func (r *recoverReport) next() string {
 		return "start the node: nothing is missing"
 	case !r.Accepted && r.Tier != "" && (!r.Cluster || len(r.Missing)+len(r.Lost) > 0):
 		return "nothing was changed; 'stela tier verify' repairs slices from a backup, and this command with --accept-loss accepts the loss"
-	case !r.Accepted && r.Cluster && !r.TakeOver && !r.WasFenced:
+	case !r.Accepted && r.Cluster && !r.TakeOver:
 		return "nothing was changed; add --accept-loss --take-over to replace nodes that may return, or only --accept-loss if they are gone or this is a drill"
 	case !r.Accepted:
 		return "nothing was changed; this command with --accept-loss accepts the loss"
 	case r.fences():
 		return "start this node with --raft at its usual address, without --peers and --join; then others with empty directories and --join to this one"
-	case r.WasFenced:
-		return "move this directory away, start it on other ports without --raft, --peers, --join and --backup, also in a --config file, " +
-			"and read the writes that the new cluster lacks with 'stela consume'"
 	case r.Cluster:
 		return "for a drill, start this copy on other ports without --raft, --peers, --join and --backup; " +
 			"to replace the cluster, stop the other nodes, start this node as before, then the others with empty directories and --join to this one"

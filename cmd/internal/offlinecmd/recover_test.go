@@ -72,7 +72,7 @@ func TestRecoverSaysWhenToTakeOver(t *testing.T) {
 		"'stela tier verify' repairs slices":          {Cluster: true, Tier: "s3://cold", Missing: []string{"a slice"}},
 		"at its usual address, without --peers":       {Cluster: true, Accepted: true, TakeOver: true, Superseded: []string{"a"}},
 		"this node stops no other":                    {Accepted: true, TakeOver: true},
-		"move this directory away":                    {Cluster: true, Accepted: true, WasFenced: true},
+		"'stela salvage' exports the writes":          {Cluster: true, WasFenced: true},
 		"for a drill, start this copy on other ports": {Cluster: true, Accepted: true},
 		"1970-01-01T00:01:00Z, ":                      {Cluster: true, Newest: time.Unix(60, 0).UTC()},
 		"not yet copied of the shards [2]":            newRecoverReport("data", uncopied, false),

@@ -87,7 +87,7 @@ func (c *serve) runPod(cmd *cobra.Command) error {
 	defer stop()
 	config.Fatal = func(err error) {
 		if !isRemoval(err) {
-			cli.ExitAfterReport(c.Err, err, os.Exit)
+			cli.ExitAfterReport(c.Err, markFinal(err), os.Exit)
 		}
 	}
 	timerslack.Raise()
@@ -157,13 +157,23 @@ func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config
 
 // newPodNode is newNode, but repeats the first start after a restore. That start fails unless the other
 // pods connect within seconds, and DNS may still give them this pod's previous address.
+//
+// It also waits while the node must stay down. Kubernetes restarts a container whatever its exit status, and the
+// operator needs a running one for 'stela salvage'.
 func newPodNode(ctx context.Context, config server.Config) (*server.Server, error) {
-	for {
+	for reason := ""; ; {
 		node, err := newNode(ctx, config)
-		if _, missing := os.Stat(filepath.Join(config.Data, server.RestoredFile)); err == nil || missing != nil {
+		switch _, missing := os.Stat(filepath.Join(config.Data, server.RestoredFile)); {
+		case server.MustStayDown(err):
+			if err.Error() != reason {
+				config.Logger.Error("the node stays down until an operator acts in this pod", "reason", err)
+			}
+			reason = err.Error()
+		case err == nil || missing != nil:
 			return node, err
+		default:
+			config.Logger.Warn("the restored node has not started: trying again", "error", err)
 		}
-		config.Logger.Warn("the restored node has not started: trying again", "error", err)
 		if err := sleep.For(ctx, time.Second); err != nil {
 			return nil, err
 		}

@@ -110,7 +110,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 			if err := c.applySecure(cmd); err != nil {
 				return err
 			}
-			return systemdOf(c.Terminal).exit(cmd.Context(), c.run(cmd.Context()))
+			return systemdOf(c.Terminal).exit(cmd.Context(), markFinal(c.run(cmd.Context())))
 		},
 	}
 	flags := cmd.Flags()
@@ -275,7 +275,7 @@ func (c *serve) runOnce(ctx context.Context) error {
 	logger := config.Logger
 	config.Fatal = func(err error) {
 		if !errors.Is(err, server.ErrRejoin) {
-			cli.ExitAfterReport(c.Err, err, os.Exit) // no shutdown, since the disk may hang
+			cli.ExitAfterReport(c.Err, markFinal(err), os.Exit) // no shutdown, since the disk may hang
 		}
 	}
 	timerslack.Raise()
@@ -303,6 +303,14 @@ func (c *serve) runOnce(ctx context.Context) error {
 	}
 	if err == nil {
 		logger.Info("node has stopped", "node", config.Node)
+	}
+	return err
+}
+
+// markFinal gives a node that must stay down the exit status for which the packaged unit does not restart it.
+func markFinal(err error) error {
+	if server.MustStayDown(err) {
+		return command.Final(err)
 	}
 	return err
 }

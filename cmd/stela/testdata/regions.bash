@@ -14,9 +14,29 @@ block() {
 # Without the timeout, a block that waits forever would end the test without the logs.
 here() { timeout 120 bash -euc "$(block "$1" .)"; }
 on() { STELA_CONTEXT=none ip netns exec "$1" bash -euc "$(block "$2" "$1")"; }
-# start MACHINE NAME [PROCESS] runs a block that ends with a node. Bash replaces itself with the node.
+# supervise COMMAND... restarts a command as systemd does with the settings in the packaged unit.
+supervise() {
+	setting() { sed -n "s/^$1=//p" stela.service; }
+	local child status stopping=
+	trap - ERR
+	trap 'stopping=yes; kill "$child"' TERM
+	[[ $(setting Restart) == on-failure ]] || return 99
+	while :; do
+		"$@" &
+		child=$!
+		wait "$child"
+		status=$?
+		if [[ $stopping ]]; then
+			wait "$child"
+			return
+		fi
+		[[ " 0 $(setting SuccessExitStatus) $(setting RestartPreventExitStatus) " == *" $status "* ]] && return "$status"
+		sleep "$(setting RestartSec)"
+	done
+}
+# start MACHINE NAME [PROCESS] supervises a block that ends with a node. Bash replaces itself with the node.
 start() {
-	STELA_CONTEXT=none ip netns exec "$1" bash -euc "$(block "$2" "$1" | sed 's/^stela serve/exec &/')" >>"${3:-$1}.log" 2>&1 &
+	STELA_CONTEXT=none supervise ip netns exec "$1" bash -euc "$(block "$2" "$1" | sed 's/^stela serve/exec &/')" >>"${3:-$1}.log" 2>&1 &
 	pid[${3:-$1}]=$!
 }
 stop() { kill "${pid[$1]}" && wait "${pid[$1]}"; }
@@ -57,7 +77,8 @@ for machine in 1:a:east 2:b:east 3:c:west; do
 	ip -n "$name" address add "10.0.0.$node/24" dev eth0
 	ip -n "$name" link set dev eth0 up
 	ip -n "$name" link set dev lo up
-	mkdir -p "$name/lib" "$name/etc/certs"
+	mkdir -p "$name/lib/stela" "$name/etc/certs"
+	mount --bind "$name/lib/stela" "$name/lib/stela" # A data directory is often a mount point, which cannot be moved.
 	cp certs/ca.pem "certs/node-$node.pem" "$name/etc/certs"
 	block set-up-1 "$name" | sed -e "s/^node: 1/node: $node/" -e "s/,a:/,$name:/" -e "s/: east/: $region/" >"$name/etc/stela.yaml"
 	echo "disk-hang: 1m" >>"$name/etc/stela.yaml" # A busy disk must not stop a node.
@@ -112,26 +133,35 @@ here fail-over-to-the-standby-3
 echo after | stela produce orders -b c:9092 "${alice[@]}"
 has "before after"
 
-echo "== The old nodes return, and stop."
+echo "== The old nodes return, and stay down."
 ip link set dev cable up
 for name in a b; do
 	eventually has_exited $name
+	if stela recover --data $name/lib/stela --accept-loss; then false; fi
 	start $name set-up-2
-	if wait "${pid[$name]}"; then false; fi
+	eventually has_exited $name
 	tail -n 1 $name.log | grep "this node is fenced"
 done
 has "before after"
 
-echo "== A fenced node still has the write that the new cluster lacks."
-start a read-fenced fenced
-eventually has "before lost" -b a:9093 --certs certs
-stop fenced
-mv a/lib/stela.old a/lib/stela # The next block moves it again.
+echo "== The fenced nodes have the write that the new cluster lacks."
+on a salvage
+grep '"value":"lost"' lost/orders.jsonl
+for name in a b; do
+	on $name move-back-1
+	on $name move-back-2
+done
+has "before after lost"
+
+echo "== With its old flags, an emptied node stays down."
+start a set-up-2
+eventually has_exited a
+tail -n 1 a.log | grep -e --join
 
 echo "== The cluster moves back."
-for name in a b; do start $name move-back-1; done
-here move-back-2
+for name in a b; do start $name move-back-3; done
+here move-back-4
 eventually led_by 12
 stop c
 echo home | stela produce orders -b a:9092 "${alice[@]}"
-has "before after home"
+has "before after lost home"
