@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/fsync"
@@ -79,9 +79,11 @@ func checkMovable(fs log.FS, dir string) error {
 	return nil
 }
 
-// IsLeftBySetAside reports whether a name in a data directory is one that SetAside creates.
-func IsLeftBySetAside(name string) bool {
-	return name == mustJoinName || strings.HasPrefix(name, setAsidePrefix)
+// IsEmptiedBySetAside reports whether the names in a directory show that its data was set aside, and that no node
+// has used it since.
+func IsEmptiedBySetAside(names []string) bool {
+	data := append(backedUpDirs(), identityName, settingAsideName)
+	return slices.Contains(names, mustJoinName) && !slices.ContainsFunc(data, func(name string) bool { return slices.Contains(names, name) })
 }
 
 // CheckNotSettingAside returns an error if SetAside was interrupted.

@@ -120,11 +120,10 @@ func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
 		return note, err
 	}
 	names, err := fs.List(dir)
-	if errors.Is(err, iofs.ErrNotExist) {
+	if errors.Is(err, iofs.ErrNotExist) || replication.IsEmptiedBySetAside(names) {
 		return nil, nil
 	}
-	harmless := []string{"lost+found", "LOCK", "restoring.new", ballastName} // of a new file system, of a node whose data was set aside, or of a restore that was killed at once
-	names = slices.DeleteFunc(names, replication.IsLeftBySetAside)
+	harmless := []string{"lost+found", "LOCK", "restoring.new"} // of a new file system, or of a restore that was killed at once
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(harmless, name) }) {
 		return nil, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir)
 	}

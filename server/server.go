@@ -210,9 +210,6 @@ func (s *Server) listenKafka() ([]kafka.BoundListener, error) {
 	return bound, nil
 }
 
-// ballastName is the file in the data directory that reserves disk space.
-const ballastName = "ballast"
-
 func (s *Server) openStorage() error {
 	c := &s.config
 	fs := c.Storage
@@ -232,7 +229,7 @@ func (s *Server) openStorage() error {
 	}
 	peers := known.Addresses(c.peers()) // those that have a copy of the data
 	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == members.Joining })
-	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, ballastName), s.logger)
+	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
 		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(os.DirFS("/")), Direct: c.DirectIO,

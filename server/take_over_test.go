@@ -369,7 +369,8 @@ func TestRestoreTakesOver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.disks[3] = vfs.NewMem()
+		_, err = SetAside(c.disks[3], DefaultData)
+		noError(t, err)
 		config := RestoreConfig{Data: DefaultData, Node: 3, Storage: c.disks[3], TakeOver: c.takeOverAt("n3")}
 		_, err = Restore(t.Context(), from, config)
 		wantErrorText(t, err, stillWorks)

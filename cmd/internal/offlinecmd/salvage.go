@@ -221,7 +221,7 @@ func (s *salvage) exportTopic(ctx context.Context, reader *offline.Reader, previ
 
 func newSalvageReport(data, cluster string, preview *server.RecoveryPreview) *salvageReport {
 	found := newRecoverReport(data, &preview.Recovery, false)
-	report := &salvageReport{Data: data, Successor: cluster, Topics: []salvagedTopic{}, Missing: found.Missing, joinAt: "ADDRESS"}
+	report := &salvageReport{Data: data, Successor: cluster, Topics: []salvagedTopic{}, Missing: append([]string{}, found.Missing...), Torn: []recoverTransaction{}, joinAt: "ADDRESS"}
 	for _, l := range found.Lost {
 		report.Missing = append(report.Missing, fmt.Sprintf("the offsets %d to %d of %s/%d", l.From, l.To-1, l.Topic, l.Partition))
 	}

@@ -19,6 +19,7 @@ supervise() {
 	setting() { sed -n "s/^$1=//p" stela.service; }
 	local child status stopping=
 	trap - ERR
+	set +e
 	trap 'stopping=yes; kill "$child"' TERM
 	[[ $(setting Restart) == on-failure ]] || return 99
 	while :; do
