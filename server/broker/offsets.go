@@ -35,8 +35,10 @@ func (b *Broker) ListOffsets(ctx context.Context, checks LeadershipChecks, parti
 			return ListedOffset{end - 1, -1, -1}, nil
 		}
 		return ListedOffset{-1, -1, -1}, nil
-	case timestamp == TimestampEarliest, timestamp == TimestampEarliestLocal:
-		if timestamp == TimestampEarliestLocal {
+	case timestamp == TimestampNextUpload && !partition.topic.Options.Tiered:
+		return ListedOffset{-1, -1, -1}, nil
+	case timestamp == TimestampEarliest, timestamp == TimestampEarliestLocal, timestamp == TimestampNextUpload:
+		if timestamp != TimestampEarliest {
 			start = max(start, p.coldEnd())
 		}
 		epoch := int32(-1)
@@ -55,7 +57,7 @@ func (b *Broker) ListOffsets(ctx context.Context, checks LeadershipChecks, parti
 // ListStableOffsets is ListOffsets for consumers of committed records: for them, the log ends at the last stable offset.
 func (b *Broker) ListStableOffsets(ctx context.Context, checks LeadershipChecks, partition *Partition, timestamp int64) (ListedOffset, error) {
 	found, err := b.ListOffsets(ctx, checks, partition, timestamp)
-	if err != nil || timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal {
+	if err != nil || timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal || timestamp == TimestampNextUpload {
 		return found, err
 	}
 	partition.state.mu.Lock()

@@ -171,6 +171,7 @@ const (
 	TimestampMax           int64 = -3 // the record with the latest time
 	TimestampEarliestLocal int64 = -4 // the first record that is not in the tier
 	TimestampLatestCold    int64 = -5 // the last record that is
+	TimestampNextUpload    int64 = -6 // the first record of a tiered topic that is still to be uploaded
 )
 
 // A ListedOffset answers ListOffsets. Offset is -1 when no record is that late.

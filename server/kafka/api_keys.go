@@ -29,6 +29,7 @@ type api struct {
 	key        int16
 	name       string // in the metrics
 	min, max   int16  // the versions that ApiVersions reports
+	olderMax   int16  // replaces max there until the cluster has meta.Kafka42Versions; 0 if it is the same
 	flexible   int16  // the first flexible version
 	allowLarge bool   // may be as large as Limits.RequestBytes
 	schema     []schemaField
@@ -46,10 +47,13 @@ type handler func(*request, kmsg.Request) kmsg.Response
 
 // apiTable lists the API keys that are served. The minimum of Produce is 0, though versions below 3 are
 // rejected: librdkafka before 2.11.1 does not compress otherwise (KAFKA-18659).
+//
+// kafka-python infers a release of Kafka from the newest version of a few keys. If its api_version is lower, it
+// sends the versions of that release, whatever ApiVersions reports, so a new version here may require others.
 var apiTable = []api{
 	{key: 0, name: "produce", min: 0, max: 12, flexible: 9},
 	{key: 1, name: "fetch", min: 4, max: 17, flexible: 12},
-	{key: 2, name: "list_offsets", min: 1, max: 9, flexible: 6, schema: listOffsetsSchema(), handle: typedHandler(listOffsets), guard: typedGuard(guardListOffsets)},
+	{key: 2, name: "list_offsets", min: 1, max: 11, olderMax: 9, flexible: 6, schema: listOffsetsSchema(), handle: typedHandler(listOffsets), guard: typedGuard(guardListOffsets)},
 	{key: 3, name: "metadata", min: 0, max: 13, flexible: 9, schema: metadataSchema(), handle: typedHandler(metadata), guard: typedGuard(guardMetadata)},
 	{key: 8, name: "offset_commit", min: 2, max: 10, flexible: 8, schema: offsetCommitSchema(), byID: typedTopicsByID(offsetCommitByID), handle: typedHandler(offsetCommit), guard: typedGuard(guardOffsetCommit)},
 	{key: 9, name: "offset_fetch", min: 1, max: 10, flexible: 6, schema: offsetFetchSchema(), byID: typedTopicsByID(offsetFetchByID), handle: typedHandler(offsetFetch), guard: typedGuard(guardOffsetFetch)},
@@ -70,7 +74,7 @@ var apiTable = []api{
 	{key: 24, name: "add_partitions_to_txn", min: 0, max: 3, flexible: 3, feature: meta.Transactions, schema: addPartitionsToTxnSchema(), handle: typedHandler(addPartitionsToTxn), guard: typedGuard(guardAddPartitionsToTxn)},
 	{key: 25, name: "add_offsets_to_txn", min: 0, max: 4, flexible: 3, feature: meta.Transactions, schema: addOffsetsToTxnSchema(), handle: typedHandler(addOffsetsToTxn), guard: typedGuard(guardAddOffsetsToTxn)},
 	{key: 26, name: "end_txn", min: 0, max: 5, flexible: 3, feature: meta.Transactions, schema: endTxnSchema(), handle: typedHandler(endTxn), guard: typedGuard(guardEndTxn)},
-	{key: 27, name: "write_txn_markers", min: 1, max: 1, flexible: 1, feature: meta.Transactions, schema: writeTxnMarkersSchema(), handle: typedHandler(writeTxnMarkers), guard: typedGuard(guardWriteTxnMarkers)},
+	{key: 27, name: "write_txn_markers", min: 1, max: 2, olderMax: 1, flexible: 1, feature: meta.Transactions, schema: writeTxnMarkersSchema(), handle: typedHandler(writeTxnMarkers), guard: typedGuard(guardWriteTxnMarkers)},
 	{key: 28, name: "txn_offset_commit", min: 0, max: 5, flexible: 3, feature: meta.Transactions, schema: txnOffsetCommitSchema(), handle: typedHandler(txnOffsetCommit), guard: typedGuard(guardTxnOffsetCommit)},
 	{key: 29, name: "describe_acls", min: 1, max: 3, flexible: 2, schema: describeACLsSchema(), handle: typedHandler(describeACLs), guard: typedGuard(guardDescribeACLs)},
 	{key: 30, name: "create_acls", min: 1, max: 3, flexible: 2, schema: createACLsSchema(), handle: typedHandler(createACLs), altersAccess: true, guard: typedGuard(guardCreateACLs)},

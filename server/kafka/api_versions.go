@@ -32,7 +32,11 @@ func apiVersions(r *request, in *kmsg.ApiVersionsRequest) kmsg.Response {
 	out.ApiKeys = make([]kmsg.ApiVersionsResponseApiKey, 0, len(r.connection.server.apis))
 	for i := range r.connection.server.apis {
 		if a := &r.connection.server.apis[i]; r.connection.server.supports(a.feature) {
-			out.ApiKeys = append(out.ApiKeys, apiRange(a))
+			key := apiRange(a)
+			if a.olderMax != 0 && !r.connection.server.supports(meta.Kafka42Versions) { // kafka-python applies one node's response to all.
+				key.MaxVersion = a.olderMax
+			}
+			out.ApiKeys = append(out.ApiKeys, key)
 		}
 	}
 	for _, f := range kafkaFeatures {

@@ -12,15 +12,16 @@ import (
 	"github.com/stela-db/stela/server/internal/patience"
 )
 
-// ListOffsets (key 2), versions 1 to 9.
+// ListOffsets (key 2), versions 1 to 11.
 //
 // Behaviour: returns the first offset whose record has the requested timestamp or a later one. Special
 // timestamps are -1 for the end of the log, -2 for its start, -3 for the record with the
-// latest timestamp, -4 for the first local record and -5 for the last one in the tier. With isolation level
-// read_committed, the log ends at the last stable offset. The replica id is ignored: some clients omit it,
-// which sends 0.
+// latest timestamp, -4 for the first local record, -5 for the last one in the tier and -6 for the next one
+// to upload. With isolation level read_committed, the log ends at the last stable offset. The replica id is
+// ignored: some clients omit it, which sends 0.
 //
-// Versions: 4 adds leader epochs; 6 is flexible; 7, 8 and 9 add -3, -4 and -5.
+// Versions: 4 adds leader epochs; 6 is flexible; 7, 8 and 9 add -3, -4 and -5; 10 adds a timeout for
+// the tier; 11 adds -6.
 
 // maxColdLookup bounds the wait for the tier, which holds up the connection. franz-go gives up after 10 seconds.
 const maxColdLookup = 5 * time.Second
@@ -48,7 +49,11 @@ func listOffsets(r *request, in *kmsg.ListOffsetsRequest) kmsg.Response {
 		}
 		out.Topics = append(out.Topics, topic)
 	}
-	errs := broker.LookUpEach(patience.For(r.ctx, maxColdLookup), len(lookups), func(ctx context.Context, i int) error {
+	wait := maxColdLookup
+	if in.Version >= 10 && in.TimeoutMillis > 0 {
+		wait = min(wait, time.Duration(in.TimeoutMillis)*time.Millisecond)
+	}
+	errs := broker.LookUpEach(patience.For(r.ctx, wait), len(lookups), func(ctx context.Context, i int) error {
 		l := &lookups[i]
 		listed, err := listOffset(ctx, r, l.confirmed, l.topic, l.in, in.IsolationLevel == 1)
 		if err == nil {
@@ -73,7 +78,7 @@ func listOffset(ctx context.Context, r *request, confirmed broker.LeadershipChec
 		return none, err
 	}
 	timestamp := in.Timestamp
-	if timestamp < broker.TimestampLatestCold {
+	if timestamp < broker.TimestampNextUpload {
 		return none, errTimestampKind
 	}
 	if committed {

@@ -15,6 +15,7 @@ func listOffsetsSchema() []schemaField {
 				fixedField(8),                 // timestamp
 			),
 		),
+		fixedField(4).sinceVersion(10), // timeout
 	}
 }
 

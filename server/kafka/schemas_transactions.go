@@ -40,7 +40,8 @@ func writeTxnMarkersSchema() []schemaField {
 				stringField(),
 				primitiveArray(fixedField(4)), // partitions
 			),
-			fixedField(4), // coordinator epoch
+			fixedField(4),                 // coordinator epoch
+			fixedField(1).sinceVersion(2), // transaction version
 		),
 	}
 }

@@ -130,7 +130,7 @@ func walkListOffsets(a *apiTest) {
 	name := a.name(2)
 	roundTrip(a, a.conn, produceRequest(7, name, batch(a, 2000, "later")))
 	for _, c := range []struct{ timestamp, offset, at int64 }{
-		{-1, 11, -1}, {-2, 0, -1}, {500, 0, 1000}, {1000, 0, 1000}, {1001, 10, 2000}, {2001, -1, -1}, {-3, 10, 2000}, {-4, 0, -1}, {-5, -1, -1},
+		{-1, 11, -1}, {-2, 0, -1}, {500, 0, 1000}, {1000, 0, 1000}, {1001, 10, 2000}, {2001, -1, -1}, {-3, 10, 2000}, {-4, 0, -1}, {-5, -1, -1}, {-6, -1, -1},
 	} {
 		p := a.listOffset(name, c.timestamp)
 		a.code(fmt.Sprint("timestamp ", c.timestamp), p.ErrorCode, 0)

@@ -7,10 +7,12 @@ import (
 	"github.com/stela-db/stela/server/transaction"
 )
 
-// WriteTxnMarkers (key 27), version 1.
+// WriteTxnMarkers (key 27), versions 1 and 2.
 //
 // Behaviour: ends a producer's transaction in single partitions that this node leads. Administrators do so to abort a transaction that its
 // coordinator does not know any more; nodes have their own protocol for it. There is nothing to do in a partition without an open one.
+//
+// Versions: 2 adds the transaction's version, with which Kafka checks its coordinators' markers more strictly. It is ignored.
 
 func writeTxnMarkers(r *request, in *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.WriteTxnMarkersResponse)

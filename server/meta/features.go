@@ -76,6 +76,10 @@ const (
 	TimeBounds Feature = 9
 	// GuestQueues allows a queue to consume a topic without restricting its writes and its partitions.
 	GuestQueues Feature = 9
+	// InheritedConfigs allows a topic to have defaults of its own. Earlier releases would apply those of the brokers.
+	InheritedConfigs Feature = 9
+	// Kafka42Versions lets nodes advertise the versions of ListOffsets and WriteTxnMarkers that Kafka 4.0 to 4.2 added.
+	Kafka42Versions Feature = 9
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -101,6 +101,11 @@ func TestKafkaPython(t *testing.T) {
 	}
 }
 
+// TestKafkaPythonWithAPIVersion runs kafka-python/pinned.py.
+func TestKafkaPythonWithAPIVersion(t *testing.T) {
+	t.Log(command(t, []string{"BROKERS=" + brokers, "TOPIC=" + unique("pinned")}, "", kafkaPython(t, "3.0.11"), "kafka-python/pinned.py"))
+}
+
 func TestJava(t *testing.T) {
 	// 3.8 is the last release whose consumers fail on error codes that later ones retry.
 	for _, version := range []string{"3.8.1", "4.4.0"} {
