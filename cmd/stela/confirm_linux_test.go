@@ -73,3 +73,17 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestLossOfInheritedRetentionAsksOnATerminal(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	s.expect(0, "", `topic create orders -p 1 -c copy.defaults={"retention.ms":"-1"}`)
+	s.expect(0, "1\n", "produce orders")
+	for _, line := range []string{"cluster config set log.retention.ms=0", "topic alter orders --delete-config retention.ms"} {
+		if shown, status := s.onTerminal(line, "", false); status != 0 {
+			t.Errorf("%s: status %d\n%s", line, status, shown)
+		}
+	}
+	if shown, status := s.onTerminal("topic alter orders --delete-config copy.defaults", "y", false); status != 1 || !strings.Contains(shown, "older than 0s") {
+		t.Errorf("status %d\n%s", status, shown)
+	}
+}

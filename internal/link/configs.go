@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/placed"
 )
 
 const (
@@ -125,6 +127,7 @@ type omissions map[string]string
 // is too old for such a config, or hides it, must not leave it to the defaults of Stela's nodes.
 func withImplied(source configs) configs {
 	timeLimit := cmp.Or(source["message.timestamp.difference.max.ms"], config{value: strconv.FormatInt(math.MaxInt64, 10)})
+	timeLimit.own = false
 	all := configs{
 		"message.timestamp.after.max.ms":  timeLimit,
 		"message.timestamp.before.max.ms": timeLimit,
@@ -133,6 +136,7 @@ func withImplied(source configs) configs {
 		cleanupPolicy:                     {value: "delete"},   // A compacted topic rejects records without keys.
 		"compression.type":                {value: "producer"}, // Another codec may make a batch too large.
 		"min.insync.replicas":             {value: "1"},
+		eventStore:                        {value: "false"}, // Each copy is created with it.
 	}
 	maps.Copy(all, source)
 	return all
@@ -142,13 +146,14 @@ func withImplied(source configs) configs {
 // with so many nodes. It skips the configs in omitted, and adds to them.
 func changes(source, copied configs, nodes int, omitted omissions) settings {
 	set := settings{}
+	_, inherits := copied[placed.DefaultsConfig]
 	for name, want := range withImplied(source) {
 		have, known := copied[name]
 		number, _ := strconv.Atoi(want.value)
 		reason := ""
 		switch {
-		case strings.HasPrefix(name, "copy.") || name == eventStore || omitted[name+"="+want.value] != "":
-		case known && want.value == have.value && (have.own || !want.own):
+		case strings.HasPrefix(name, "copy.") || omitted[name+"="+want.value] != "":
+		case known && want.value == have.value && (have.own == want.own || have.own && !inherits):
 		case !known:
 			reason = "Stela does not have this config"
 		case strings.HasSuffix(name, ".throttled.replicas") || name == "message.format.version" || name == "message.downconversion.enable":
@@ -165,6 +170,28 @@ func changes(source, copied configs, nodes int, omitted omissions) settings {
 		}
 	}
 	return set
+}
+
+// asInSource returns the changes that give a copy some settings in the way that its source has them. The copy
+// inherits the defaults of the source's brokers, because a topic manager would delete them as undeclared configs.
+// Until Stela's nodes support that, the copy sets them.
+func asInSource(source, copied configs, wanted settings) (set settings, reset []string) {
+	stored, inherits := copied[placed.DefaultsConfig]
+	if !inherits {
+		return wanted, nil
+	}
+	set, defaults := settings{}, placed.ParseDefaults(stored.value)
+	for name, value := range wanted {
+		if source[name].own {
+			set[name] = value
+			continue
+		}
+		defaults[name], reset = value, append(reset, name)
+	}
+	if len(reset) > 0 {
+		set[placed.DefaultsConfig] = defaults.String()
+	}
+	return set, reset
 }
 
 // applyAccepted calls apply with as many of the settings as Stela accepts, and adds the others to omitted.

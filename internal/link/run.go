@@ -123,7 +123,7 @@ func (r *runner) copyConfigs(ctx context.Context, s *survey) {
 		reported := maps.Clone(t.omitted)
 		if err == nil {
 			err = applyAccepted(changes(p.source.configs, p.copy.configs, s.target.brokers, t.omitted), t.omitted, func(set settings) error {
-				return r.overwriteConfigs(ctx, p.copy, set)
+				return r.overwriteConfigs(ctx, p, set)
 			})
 		}
 		if p.fail(err); err == nil {
@@ -139,13 +139,14 @@ func (r *runner) copyConfigs(ctx context.Context, s *survey) {
 
 // overwriteConfigs reports the values that it replaces. Somebody may have raised a copy's retention
 // in Stela, and would otherwise rely on it.
-func (r *runner) overwriteConfigs(ctx context.Context, copied *topic, set settings) error {
-	if err := r.target.setConfigs(ctx, copied.name, set); err != nil {
+func (r *runner) overwriteConfigs(ctx context.Context, p *pair, wanted settings) error {
+	set, reset := asInSource(p.source.configs, p.copy.configs, wanted)
+	if err := r.target.setConfigs(ctx, p.name, set, reset...); err != nil {
 		return err
 	}
-	for name, value := range set {
-		if old := copied.configs[name]; old.own {
-			r.logger.Warn("replaced a config, because a copy follows its source until the promotion", "topic", copied.name, "config", name, "from", old.value, "to", value)
+	for name, value := range wanted {
+		if old := p.copy.configs[name]; old.own && old.value != value {
+			r.logger.Warn("replaced a config, because a copy follows its source until the promotion", "topic", p.name, "config", name, "from", old.value, "to", value)
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -51,18 +52,17 @@ func (l *Link) describeSources(ctx context.Context, pairs []*pair) (linkable []*
 func (l *Link) createCopy(ctx context.Context, s *survey, p *pair, set settings, validateOnly bool) (configs, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	wanted := kmsg.CreateTopicsRequestTopic{
-		Topic: p.name, NumPartitions: int32(len(p.source.partitions)), ReplicationFactor: -1,
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{
-			{Name: placed.SourceConfig, Value: new(s.source.identity(p.source))},
-			{Name: placed.OriginConfig, Value: new(beginningOf(p.source))},
-			{Name: eventStore, Value: new("false")}, // Otherwise the nodes may make it one because of its name.
-		},
+	all := settings{
+		placed.SourceConfig: s.source.identity(p.source),
+		placed.OriginConfig: beginningOf(p.source),
+		eventStore:          "false", // Otherwise the nodes may make it one because of its name.
 	}
 	if strings.Contains(p.source.configs[cleanupPolicy].value, "compact") {
-		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: checkedConfig, Value: new(s.began.UTC().Format(time.RFC3339))})
+		all[checkedConfig] = s.began.UTC().Format(time.RFC3339)
 	}
-	for name, value := range set {
+	maps.Copy(all, set)
+	wanted := kmsg.CreateTopicsRequestTopic{Topic: p.name, NumPartitions: int32(len(p.source.partitions)), ReplicationFactor: -1}
+	for name, value := range all {
 		wanted.Configs = append(wanted.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	request := kmsg.NewPtrCreateTopicsRequest()

@@ -27,7 +27,7 @@ type Topic struct {
 	Format     int               `json:"export"`
 	Name       string            `json:"topic"`
 	Partitions int32             `json:"partitions"`
-	Configs    map[string]string `json:"configs"` // only those that are set for the topic itself
+	Configs    map[string]string `json:"configs"` // only those that the topic sets or inherits, without the brokers' defaults
 	// Bounds has an element for each partition if the records come from a backup. It is not part of the line.
 	Bounds []Bounds `json:"-"`
 }

@@ -122,7 +122,8 @@ func (s *Server) describe(r *httpserver.Request, topic *meta.Topic, replicas *br
 		Name: topic.Name, ID: hex.EncodeToString(topic.ID[:]), CreatedAt: topic.Created.UTC().Format(timeLayout),
 		EventStore: topic.Options.EventStore, Configs: topic.EffectiveConfigs(), Partitions: make([]partitionBody, 0, len(topic.Partitions)),
 	}
-	if body.Configs == nil || !s.allows(r, access.DescribeConfigs, access.Resource{Type: access.Topic, Name: topic.Name}) {
+	delete(body.Configs, meta.KeyCopyDefaults) // Its values are among the others.
+	if !s.allows(r, access.DescribeConfigs, access.Resource{Type: access.Topic, Name: topic.Name}) {
 		body.Configs = map[string]string{}
 	}
 	for i, info := range topic.Partitions {

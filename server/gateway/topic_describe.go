@@ -37,6 +37,7 @@ type (
 		Name          string  `json:"name"`
 		Value         *string `json:"value"`
 		Set           bool    `json:"set"`
+		Inherited     bool    `json:"inherited,omitempty"`
 		ReadOnly      bool    `json:"readOnly"`
 		Documentation string  `json:"documentation"`
 	}
@@ -103,7 +104,7 @@ func (s *Server) describeTopic(r *httpserver.Request) error {
 	body.Summary = s.summarize(ctx, topic)
 	if s.allows(r, access.DescribeConfigs, topicOf(r)) {
 		for _, e := range s.config.Broker.View().DescribeTopic(topic) {
-			body.Settings = append(body.Settings, settingBody{e.Name, e.Value, e.Source == meta.SourceTopic, e.ReadOnly, e.Documentation})
+			body.Settings = append(body.Settings, settingBody{e.Name, e.Value, e.Source == meta.SourceTopic, e.Inherited, e.ReadOnly, e.Documentation})
 		}
 	}
 	return respondValue(r, body)

@@ -12,14 +12,23 @@ import (
 // An alterTarget is the topic, broker or group whose configs are altered.
 type alterTarget struct {
 	resource Resource
-	topic    *Topic // nil for a broker or group
-	node     int32  // of a broker; allNodes for all
-	configs  map[string]string
-	marks    ConfigMarks // of configs
+	topic    *Topic            // nil for a broker or group
+	node     int32             // of a broker; allNodes for all
+	configs  map[string]string // with the values that a topic inherits
+	marks    ConfigMarks       // of configs
 
 	requested map[string]string // the values that the request sets
+	replaces  bool              // the request removes the configs that it leaves out
 	converts  bool              // the request makes the topic an event store
 	sponsor   *Sponsorship      // of a group; nil unless the request names one
+}
+
+// stored returns the configs as they are stored.
+func (t *alterTarget) stored() map[string]string {
+	if t.topic != nil {
+		return t.topic.Configs
+	}
+	return t.configs
 }
 
 func (v *View) resolveResource(r Resource) (*alterTarget, error) {
@@ -32,7 +41,7 @@ func (v *View) resolveResource(r Resource) (*alterTarget, error) {
 		if topic == nil {
 			return nil, fmt.Errorf("topic %q: %w", r.Name, ErrUnknownTopic)
 		}
-		return &alterTarget{resource: r, topic: topic, configs: topic.Configs, marks: topic.Marks}, nil
+		return &alterTarget{resource: r, topic: topic, configs: withInherited(topic.Configs), marks: topic.Marks}, nil
 	case ResourceBroker:
 		if r.Name == "" {
 			return &alterTarget{resource: r, node: allNodes, configs: v.settings[allNodes], marks: v.settingMarks[allNodes]}, nil
@@ -69,16 +78,10 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 			}
 			configs[c.Name] = *c.Value
 		}
-		t.requested, t.sponsor = maps.Clone(configs), r.Sponsors[t.resource.Name]
-		for _, name := range []string{KeyEventStore, KeyEventTags} {
-			on, _ := parseBool(t.configs[name])
-			if _, named := configs[name]; on && !named {
-				configs[name] = "true" // It is described as read-only, so tools leave it out.
-			}
-		}
-		for _, name := range []string{KeyCopySource, KeyCopyOrigin, keyCopyChecked} {
+		t.requested, t.sponsor, t.replaces = maps.Clone(configs), r.Sponsors[t.resource.Name], true
+		for _, name := range []string{KeyCopySource, KeyCopyOrigin, keyCopyChecked, KeyCopyDefaults} {
 			if _, named := configs[name]; t.topic != nil && t.configs[name] != "" && !named {
-				configs[name] = t.configs[name] // These are read-only too, and a topic must not open by accident.
+				configs[name] = t.configs[name] // Tools leave out read-only configs, and a topic must not open by accident.
 			}
 		}
 		return configs, nil
@@ -94,7 +97,7 @@ func (m *StateMachine) changeConfigs(r *IncrementalAlterConfigs) ([][]byte, Resp
 		if id, given := r.TopicIDs[t.resource.Name]; given && t.topic != nil && t.topic.ID != id {
 			return nil, fmt.Errorf("topic %q has been deleted and created again: %w", t.topic.Name, ErrPolicyViolation)
 		}
-		configs := maps.Clone(t.configs)
+		configs := maps.Clone(t.stored())
 		if configs == nil {
 			configs = make(map[string]string)
 		}
@@ -155,7 +158,7 @@ func (m *StateMachine) listValue(key *ConfigKey, t *alterTarget) string {
 		return value
 	}
 	if t.topic != nil {
-		value, _ := m.view.topicValue(key, t.topic.Configs)
+		value, _ := m.view.topicValue(key, t.configs)
 		return value
 	}
 	return m.view.BrokerValue(key.Name)
@@ -199,21 +202,13 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 	if err != nil {
 		return nil, err
 	}
-	configs, err := next(i, t)
+	asked, err := next(i, t)
 	if err != nil {
 		return nil, err
 	}
+	configs := asked
 	if t.topic != nil {
-		if err := checkStaysCopy(t.topic, configs); err != nil {
-			return nil, err
-		}
-		if err := m.checkTiering(t.topic.Name, t.configs, withoutRetention(configs)); err != nil {
-			return nil, err
-		}
-		if err := m.view.checkKeepsDeadLetters(t.topic, configs); err != nil {
-			return nil, err
-		}
-		if configs, err = m.alterEventStore(t, configs, check); err != nil {
+		if configs, err = m.alterTopic(t, asked, check); err != nil {
 			return nil, err
 		}
 	}
@@ -232,17 +227,38 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		}
 	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
-	marks := m.view.marksOf(configs, t.marks, setsMinInsync)
+	marks := m.view.marksOf(configs, t.marks, setsMinInsync || configs[KeyMinInsyncReplicas] != t.configs[KeyMinInsyncReplicas])
 	if t.converts {
 		marks |= markConverted
 	}
-	if maps.Equal(configs, t.configs) && marks == t.marks {
+	if t.topic != nil {
+		configs = m.view.configsToStore(asked, configs)
+	}
+	if maps.Equal(configs, t.stored()) && marks == t.marks {
 		return nil, nil
 	}
 	if t.topic != nil {
 		return marks.append(appendConfigs(append([]byte{recordConfigs}, t.topic.ID[:]...), configs)), nil
 	}
 	return marks.append(appendConfigs(binary.AppendVarint([]byte{recordSettings}, int64(t.node)), configs)), nil
+}
+
+// alterTopic returns the effective configs of a topic that is asked to store some, or why it cannot have them.
+func (m *StateMachine) alterTopic(t *alterTarget, asked map[string]string, check ConversionCheck) (map[string]string, error) {
+	configs := withInherited(asked)
+	if t.replaces || m.view.Supports(InheritedConfigs) { // Otherwise a deletion would succeed and leave the config set.
+		t.keepEventStore(asked, configs)
+	}
+	if err := checkStaysCopy(t.topic, configs); err != nil {
+		return nil, err
+	}
+	if err := m.checkTiering(t.topic.Name, t.configs, withoutRetention(configs)); err != nil {
+		return nil, err
+	}
+	if err := m.view.checkKeepsDeadLetters(t.topic, configs); err != nil {
+		return nil, err
+	}
+	return m.alterEventStore(t, configs, check)
 }
 
 func unknownConfig(t ResourceType, name string) error {
@@ -265,6 +281,8 @@ func RequiredFeature(name string, value *string) Feature {
 		return QueueOutcomes
 	case KeyCopySource, KeyCopyOrigin, keyCopyChecked:
 		return PlacedBatches
+	case KeyCopyDefaults:
+		return InheritedConfigs
 	case KeyLeaderRacks:
 		return LeaderRacks
 	case KeyCopyErasable:

@@ -53,7 +53,7 @@ func checkStaysCopy(t *Topic, configs map[string]string) error {
 	switch {
 	case isClosed(configs) && configs[KeyCopySource] != t.Configs[KeyCopySource]:
 		return fmt.Errorf("%s can be set only when a topic is created; delete topic %q, or copy to a new one: %w", KeyCopySource, t.Name, ErrInvalidConfig)
-	case isClosed(t.Configs) && isEventStore(configs) && !isEventStore(t.Configs):
+	case isClosed(t.Configs) && isEventStore(configs) && !t.Options.EventStore:
 		return fmt.Errorf("%s: %w", t.WhyClosed(), ErrPolicyViolation)
 	}
 	return nil

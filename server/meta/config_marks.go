@@ -59,7 +59,7 @@ func (v *View) minInsyncReplicas(t *Topic) (count int, enforced bool) {
 }
 
 func (v *View) configuredReplicas(t *Topic) (count int, enforced bool) {
-	value, source := v.topicValue(findKey(v.config.catalog.topic, KeyMinInsyncReplicas), t.Configs)
+	value, source := v.topicValue(findKey(v.config.catalog.topic, KeyMinInsyncReplicas), withInherited(t.Configs))
 	count = int(parseLong(value, 0))
 	switch source {
 	case SourceTopic:

@@ -73,7 +73,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		Compact:           slices.Contains(policies, policyCompact) && !isTiered(configs), // The brokers' default may have changed.
 		Delete:            slices.Contains(policies, policyDelete),
 		EventStore:        eventStore,
-		Tags:              hasTags(t.Configs),
+		Tags:              hasTags(configs),
 		TakesDeadLetters:  strings.EqualFold(value(KeyTakesDeadLetters), "true"),
 		Delays:            v.hasQueue(t.ID, delays),
 		DelaysExpire:      v.hasQueue(t.ID, delaysExpire),
@@ -209,7 +209,7 @@ func (v *View) brokerSynonyms(names []string) []ConfigSynonym {
 
 // DescribeTopic returns the configs of a topic that have these names, or all without names, sorted by name.
 func (v *View) DescribeTopic(topic *Topic, names ...string) []ConfigEntry {
-	entries := v.DescribeConfigs(topic.EffectiveConfigs(), names...)
+	entries := v.DescribeConfigs(topic.Configs, names...)
 	for i := range entries {
 		if e := &entries[i]; e.Name == KeyRetentionMs && e.Source == SourceTopic {
 			e.addNoEffect(v.retentionCaveat(topic))
@@ -218,22 +218,34 @@ func (v *View) DescribeTopic(topic *Topic, names ...string) []ConfigEntry {
 	return entries
 }
 
-// DescribeConfigs is DescribeTopic for a topic for which the given configs are set.
-func (v *View) DescribeConfigs(configs map[string]string, names ...string) []ConfigEntry {
-	keys := selectKeys(v.config.catalog.topic, names)
+// DescribeConfigs is DescribeTopic for a topic with the given stored configs.
+func (v *View) DescribeConfigs(stored map[string]string, names ...string) []ConfigEntry {
+	keys, inherits := selectKeys(v.config.catalog.topic, names), v.Supports(InheritedConfigs)
+	if !inherits { // Links and imports learn from the config's absence that they cannot use it.
+		keys = slices.DeleteFunc(keys, func(key *ConfigKey) bool { return key.Name == KeyCopyDefaults })
+	}
+	configs, inherited := effectiveConfigs(stored), inheritedBy(stored)
 	entries := make([]ConfigEntry, len(keys))
 	for i, key := range keys {
 		value, source := v.topicValue(key, configs)
 		entries[i] = key.describe(&value, source)
 		// MirrorMaker copies every config that is not read-only, and Kafka rejects a topic with a
 		// config that it does not know.
-		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags || strings.HasPrefix(key.Name, "copy.")
-		if source == SourceTopic {
-			entries[i].addNoEffect(v.overridden(key.Name, configs))
-		}
+		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags || describesCopy(key.Name)
 		entries[i].Synonyms = v.topicSynonyms(key, configs)
 		if first := entries[i].Synonyms[0]; key.fallback != "" && source != first.Source { // the value is that of the fallback
 			entries[i].Synonyms = slices.Insert(entries[i].Synonyms, 0, ConfigSynonym{Name: key.fallback, Value: &value, Source: source})
+		}
+		if value, ok := inherited[key.Name]; ok {
+			_, overridden := stored[key.Name]
+			entries[i].describeInherited(value, overridden)
+		}
+		if inherits && describesCopy(key.Name) { // Some topic managers delete every config that is not a default.
+			entries[i].Source, entries[i].Synonyms = SourceDefault, []ConfigSynonym{{Name: key.Name, Value: &value, Source: SourceDefault}}
+			entries[i].Inherited = value != ""
+		}
+		if entries[i].Source == SourceTopic {
+			entries[i].addNoEffect(v.overridden(key.Name, configs))
 		}
 	}
 	return entries
@@ -331,6 +343,7 @@ type ConfigEntry struct {
 	Type          ConfigType
 	ReadOnly      bool
 	Sensitive     bool
+	Inherited     bool // the value belongs to the topic, although no user has set it there
 	Documentation string
 	Synonyms      []ConfigSynonym // in order of precedence
 }

@@ -86,15 +86,16 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkTags(r, configs); err != nil {
+	effective := effectiveConfigs(configs)
+	if err := checkTags(r, effective); err != nil {
 		return nil, err
 	}
-	if hasTags(configs) {
+	if hasTags(effective) {
 		count = 1
 	}
 	return &Topic{
 		Name: r.Name, ID: m.newTopicID(), Created: now.UTC().Truncate(time.Millisecond),
-		Configs: configs, Marks: m.view.marksOf(configs, 0, true), Partitions: m.assignShards(nil, count),
+		Configs: configs, Marks: m.view.marksOf(effective, 0, true), Partitions: m.assignShards(nil, count),
 	}, nil
 }
 
@@ -204,7 +205,7 @@ func (m *StateMachine) assignShards(existing []PartitionInfo, count int) []Parti
 	return partitions
 }
 
-// newTopicConfigs returns the configs of a new topic: those of the request, and defaults for event stores.
+// newTopicConfigs returns the configs to store for a new topic: those of the request, and defaults for event stores.
 func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error) {
 	configs := make(map[string]string, len(r.Configs))
 	for _, c := range r.Configs {
@@ -216,6 +217,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		}
 		configs[c.Name] = *c.Value
 	}
+	asked, configs := configs, withInherited(configs)
 	if isClosed(configs) && IsInternal(r.Name) {
 		return nil, fmt.Errorf("topic %q is internal, so it cannot have %s; copy to another name: %w", r.Name, KeyCopySource, ErrInvalidConfig)
 	}
@@ -223,7 +225,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		configs[KeyEventStore] = "true"
 	}
 	if isEventStore(configs) {
-		if err := checkNoRetention(r.Name, configs); err != nil {
+		if err := checkNoRetention(r.Name, asked); err != nil {
 			return nil, err
 		}
 		configs = withoutRetention(configs)
@@ -231,5 +233,5 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 	if err := m.checkConfigs(ResourceTopic, configs, nil); err != nil {
 		return nil, err
 	}
-	return configs, m.checkTiering(r.Name, nil, configs)
+	return m.view.configsToStore(asked, configs), m.checkTiering(r.Name, nil, configs)
 }

@@ -35,9 +35,12 @@ func EnablesEventStore(name string, value *string) bool {
 // records are part of streams only once their partition's leader has indexed them.
 func (t *Topic) IsConverted() bool { return t.Marks&markConverted != 0 }
 
-// EffectiveConfigs returns the configs that are set for the topic, as they apply. The map must not
-// be changed.
-func (t *Topic) EffectiveConfigs() map[string]string { return withoutRetention(t.Configs) }
+// EffectiveConfigs returns a new map with the configs that the topic sets or inherits, as they apply.
+func (t *Topic) EffectiveConfigs() map[string]string { return effectiveConfigs(t.Configs) }
+
+func effectiveConfigs(stored map[string]string) map[string]string {
+	return withoutRetention(withInherited(stored))
+}
 
 func isEventStore(configs map[string]string) bool {
 	on, _ := parseBool(configs[KeyEventStore])
@@ -92,8 +95,19 @@ func checkNoRetention(topic string, requested map[string]string) error {
 	return nil
 }
 
+// keepEventStore puts what makes a topic an event store back into its new configs, if a request
+// has removed it. Only a request that sets another value tries to undo the event store.
+func (t *alterTarget) keepEventStore(asked, configs map[string]string) {
+	for _, name := range []string{KeyEventStore, KeyEventTags} {
+		on, _ := parseBool(t.configs[name])
+		if _, named := asked[name]; on && !named {
+			configs[name] = "true"
+		}
+	}
+}
+
 // alterEventStore applies the rules of event stores to the new configs of a topic, and returns the
-// configs to store.
+// effective ones.
 func (m *StateMachine) alterEventStore(t *alterTarget, configs map[string]string, check ConversionCheck) (map[string]string, error) {
 	if hasTags(t.configs) != hasTags(configs) {
 		return nil, fmt.Errorf("%s is fixed when a topic is created; copy the events of %q to a new topic: %w", KeyEventTags, t.topic.Name, ErrPolicyViolation)

@@ -80,7 +80,7 @@ func TestEventStoreIsDescribedWithoutRetention(t *testing.T) {
 		if err := replace(t, m, Resource{ResourceTopic, "store"}, Setting{KeyMaxMessageBytes, new("5000")}); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		if got := m.View().TopicByName("store").Configs; got[KeyEventStore] != "true" || got[KeyRetentionMs] != "-1" {
+		if got := m.View().TopicByName("store").EffectiveConfigs(); got[KeyEventStore] != "true" || got[KeyRetentionMs] != "-1" {
 			t.Errorf("%s: stored %v", name, got)
 		}
 	}
@@ -213,7 +213,7 @@ func TestConversion(t *testing.T) {
 	}
 	for _, name := range []string{"t", "compacted"} {
 		topic := restored.View().TopicByName(name)
-		if !topic.IsConverted() || !topic.Options.EventStore || topic.Configs[KeyRetentionMs] != "-1" || topic.Configs[KeyRetentionBytes] != "-1" {
+		if !topic.IsConverted() || !topic.Options.EventStore || topic.Options.RetentionMs != -1 || topic.Options.RetentionBytes != -1 {
 			t.Errorf("restored %+v", topic)
 		}
 	}

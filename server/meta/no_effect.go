@@ -26,11 +26,11 @@ func (e *ConfigEntry) NoEffect() string {
 // reason for each.
 func (v *View) ConfigsWithoutEffect(r Resource) map[string]string {
 	target, err := v.resolveResource(r)
-	if err != nil || len(target.configs) == 0 {
+	if err != nil || len(target.stored()) == 0 {
 		return nil
 	}
 	var entries []ConfigEntry
-	switch names := slices.Collect(maps.Keys(target.configs)); r.Type {
+	switch names := slices.Collect(maps.Keys(target.stored())); r.Type {
 	case ResourceTopic:
 		entries = v.DescribeTopic(target.topic, names...)
 	case ResourceGroup:

@@ -69,7 +69,7 @@ func (m *StateMachine) Reconcile(used Usage, changed func(key, value []byte)) er
 // repeatTiering makes the topics of partitions tiered again, or erasures would not delete their old slices.
 func (m *StateMachine) repeatTiering(partitions []record.Partition, changed func(key, value []byte)) (err error) {
 	for _, partition := range partitions {
-		if topic, _ := m.view.Partition(partition); err == nil && topic != nil && !isTiered(topic.Configs) {
+		if topic, _ := m.view.Partition(partition); err == nil && topic != nil && !isTiered(topic.EffectiveConfigs()) {
 			configs := map[string]string{}
 			maps.Copy(configs, topic.Configs)
 			configs[KeyRemoteStorage], configs[KeyCleanupPolicy] = "true", policyDelete

@@ -16,7 +16,7 @@ type Topic struct {
 	Name       string
 	ID         record.TopicID
 	Partitions []PartitionInfo   // by the number within the topic
-	Configs    map[string]string // that are set for this topic
+	Configs    map[string]string // that are stored for this topic; see EffectiveConfigs
 	Marks      ConfigMarks       // of Configs
 	Created    time.Time
 	Options    TopicOptions // effective values on this node, from Configs, broker configs and defaults

@@ -85,6 +85,10 @@ func topicKeys() []ConfigKey {
 			Documentation: "When stela link last knew that this compacted copy had missed no tombstone of its source. The nodes do not interpret it.",
 		},
 		{
+			Name: KeyCopyDefaults, Type: TypeString, Default: "", check: validateDefaults,
+			Documentation: "The values that the topic inherits, as a JSON object: the defaults of its source's brokers, or what an event store implies. They override the defaults of Stela's brokers, and the topic's own configs override them.",
+		},
+		{
 			Name: KeyCopyOrigin, Type: TypeString, Default: "",
 			Documentation: "What a link, an import or a topic restore has copied into this topic. These commands set and read it.",
 		},

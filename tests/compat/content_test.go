@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/log/record"
@@ -225,8 +226,16 @@ func (n *nodes) describe() []string {
 	described, err := admin.DescribeTopicConfigs(ctx, names...)
 	must(t, "describe topics", err)
 	for _, resource := range described {
+		var inherited placed.Defaults
 		for _, config := range resource.Configs {
-			if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			if config.Key == placed.DefaultsConfig {
+				inherited = placed.ParseDefaults(config.MaybeValue())
+			}
+		}
+		for _, config := range resource.Configs {
+			_, inherits := inherited[config.Key]
+			isCopy := strings.HasPrefix(config.Key, "copy.") && config.Key != placed.DefaultsConfig && config.MaybeValue() != ""
+			if config.Source == kmsg.ConfigSourceDynamicTopicConfig || inherits || isCopy { // Below level 9, a topic sets all of these.
 				set[resource.Name] = append(set[resource.Name], config.Key+"="+config.MaybeValue())
 			}
 		}

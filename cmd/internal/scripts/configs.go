@@ -291,7 +291,10 @@ func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set
 		return err
 	}
 	for _, name := range remove {
-		if !slices.ContainsFunc(configs, func(config kadm.Config) bool { return config.Key == name && config.Source == own }) {
+		isSet := func(config kadm.Config) bool { // The configs of a copy are described as defaults.
+			return config.Key == name && (config.Source == own || strings.HasPrefix(name, "copy.") && config.MaybeValue() != "")
+		}
+		if !slices.ContainsFunc(configs, isSet) {
 			return command.WithHint(fmt.Errorf("invalid config(s): %s is not set", name), "see what is with --describe")
 		}
 	}

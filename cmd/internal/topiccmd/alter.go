@@ -61,6 +61,9 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 		return err
 	}
 	defer cl.Close()
+	if err := checkStaysEventStore(ctx, command.NewAdmin(cl), names, c.remove); err != nil {
+		return err
+	}
 	if err := ConfirmCleanup(ctx, c.Globals, cl, ConfigChange{kmsg.ConfigSourceDynamicTopicConfig, pairs, c.remove}, names...); err != nil {
 		return err
 	}

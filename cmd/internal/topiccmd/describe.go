@@ -20,7 +20,8 @@ type describedTopic struct {
 	Topic      string               `json:"topic"`
 	ID         string               `json:"id"`
 	Configs    map[string]string    `json:"configs"`
-	NoEffect   map[string]string    `json:"noEffect,omitempty"` // the reasons, by the names of configs
+	Inherited  []string             `json:"inherited,omitempty"` // the names of the configs that the topic inherits
+	NoEffect   map[string]string    `json:"noEffect,omitempty"`  // the reasons, by the names of configs
 	Partitions []describedPartition `json:"partitions"`
 	Bytes      *int64               `json:"bytes,omitempty"`
 	ColdBytes  *int64               `json:"coldBytes,omitempty"`
@@ -97,8 +98,9 @@ func describeTopics(ctx context.Context, g *cli.Globals, cl *kgo.Client, names [
 		if err != nil {
 			return fmt.Errorf("read configs of topic %s: %w", detail.Topic, err)
 		}
+		topic.Inherited = inheritedConfigs(config.Configs)
 		for _, setting := range config.Configs {
-			if all || setting.Source.String() == "DYNAMIC_TOPIC_CONFIG" {
+			if all || setting.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(topic.Inherited, setting.Key) || describesCopy(&setting) {
 				topic.Configs[setting.Key] = setting.MaybeValue()
 			}
 		}
@@ -129,6 +131,8 @@ func (d describedTopic) tables() []*command.Table {
 		value := d.Configs[name]
 		if reason := d.NoEffect[name]; reason != "" {
 			value += " (" + strings.TrimSuffix(reason, ".") + ")"
+		} else if slices.Contains(d.Inherited, name) {
+			value += " (inherited)"
 		}
 		head.Add(name, value)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/placed"
 )
 
 // countRecords says how many records a topic has before some offsets, or returns "" for none. A count
@@ -64,18 +65,22 @@ type ConfigChange struct {
 	Remove []string
 }
 
-// value returns what a topic's config will be after the change.
-func (c ConfigChange) value(config *kadm.Config) string {
+// value returns what a topic's config will be after the change. inherits says that the topic has a default of its own for it.
+func (c ConfigChange) value(config *kadm.Config, inherits bool) string {
 	name, applies := config.Key, c.Source == kmsg.ConfigSourceDynamicTopicConfig
 	if !applies {
 		name = "log." + name
-		applies = c.Source <= config.Source && slices.ContainsFunc(config.Synonyms, func(s kadm.ConfigSynonym) bool { return s.Key != config.Key })
+		applies = !inherits && c.Source <= config.Source && slices.ContainsFunc(config.Synonyms, func(s kadm.ConfigSynonym) bool { return s.Key != config.Key })
 	}
 	if value, ok := c.Set[name]; ok && applies {
 		return value
 	}
 	next := slices.IndexFunc(config.Synonyms, func(s kadm.ConfigSynonym) bool { return s.Source > c.Source && s.Value != nil })
-	if !applies || !slices.Contains(c.Remove, name) || next < 0 {
+	removed := slices.Contains(c.Remove, name)
+	if inherits && slices.Contains(c.Remove, placed.DefaultsConfig) { // The inherited value comes before those of the brokers.
+		next, removed = next+1, removed || config.Source != c.Source
+	}
+	if !applies || !removed || next < 0 || next == len(config.Synonyms) {
 		return config.MaybeValue()
 	}
 	inherited := config.Synonyms[next]
@@ -102,12 +107,13 @@ type topicCleanup struct {
 
 // cleanup returns how a topic with these configs removes records after the change.
 func (c ConfigChange) cleanup(configs []kadm.Config) topicCleanup {
-	values := map[string]string{}
+	values, defaults := map[string]string{}, defaultsOf(configs)
 	for i := range configs {
-		values[configs[i].Key] = strings.ToLower(strings.TrimSpace(c.value(&configs[i])))
+		_, inherits := defaults[configs[i].Key]
+		values[configs[i].Key] = strings.ToLower(strings.TrimSpace(c.value(&configs[i], inherits)))
 	}
 	policy := values["cleanup.policy"]
-	cleanup := topicCleanup{-1, -1, strings.Contains(policy, "compact"), values["eventstore.enable"] == "true"}
+	cleanup := topicCleanup{-1, -1, strings.Contains(policy, "compact"), values["eventstore.enable"] == "true" || defaults["eventstore.enable"] == "true"}
 	if strings.Contains(policy, "delete") {
 		cleanup.ms, cleanup.bytes = parseLimit(values["retention.ms"]), parseLimit(values["retention.bytes"])
 	}

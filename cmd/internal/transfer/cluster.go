@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 )
@@ -82,6 +83,10 @@ func (c *Cluster) describe(ctx context.Context, name string) (*liveTopic, error)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("describe the configs of topic %s: %w", name, err)
+	}
+	// An export also spells out the inherited values, for the clusters and releases that know no such defaults.
+	for inherited := range placed.ParseDefaults(t.effective[placed.DefaultsConfig]) {
+		t.Configs[inherited], t.Configs[placed.DefaultsConfig] = t.effective[inherited], t.effective[placed.DefaultsConfig]
 	}
 	return t, nil
 }

@@ -137,7 +137,7 @@ func (j *job) createTarget(ctx context.Context) error {
 	maps.Copy(t.Configs, relaxed)
 	maps.Copy(t.effective, relaxed)
 	values := map[string]*string{}
-	for name, value := range t.Configs {
+	for name, value := range j.configsToSet(lifted) {
 		values[name] = &value
 	}
 	created, err := command.NewAdmin(j.Kafka).CreateTopic(ctx, t.Partitions, -1, values, t.Name)
@@ -148,6 +148,32 @@ func (j *job) createTarget(ctx context.Context) error {
 		j.Note("retention is off, because it would soon delete imported records; turn it on with 'stela topic alter %s %s'", t.Name, lifted.flags())
 	}
 	return nil
+}
+
+// configsToSet returns the configs with which to create the target. It inherits what its source has
+// inherited, and the retention that the import has lifted, because a topic manager would delete those values.
+func (j *job) configsToSet(lifted configs) configs {
+	set, defaults := maps.Clone(j.target.Configs), placed.Defaults{}
+	if _, inherits := j.target.effective[placed.DefaultsConfig]; !inherits {
+		return set
+	}
+	if j.survey.topic != nil {
+		defaults = placed.ParseDefaults(j.survey.topic.Configs[placed.DefaultsConfig])
+	}
+	for name := range lifted {
+		defaults[name] = set[name]
+	}
+	for name, value := range defaults {
+		if _, given := j.Configs[name]; given {
+			delete(defaults, name)
+		} else if set[name] == value {
+			delete(set, name)
+		}
+	}
+	if len(defaults) > 0 {
+		set[placed.DefaultsConfig] = defaults.String()
+	}
+	return set
 }
 
 // checkLimits returns an error if an existing topic would reject records, or delete them at once.

@@ -130,7 +130,7 @@ function configsTab(page, topic) {
   /** @type {Column<Setting>[]} */
   const columns = [
     { title: 'Config', cell: (s) => [h('code', {}, s.name), h('div', { class: 'muted minor' }, s.documentation)] },
-    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, h('code', {}, shorten(s.value ?? '')), ' ', s.set && badge('set', 'info')) },
+    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, h('code', {}, shorten(s.value ?? '')), ' ', s.set ? badge('set', 'info') : s.inherited && badge('inherited', 'info')) },
   ];
   if (page.mayChange(topic, 'AlterConfigs')) {
     const edit = (/** @type {Setting} */ s) => h('button', { class: 'small', 'aria-label': `Edit ${s.name}`, onclick: () => editConfig(topic, s) }, 'Edit');
@@ -140,7 +140,7 @@ function configsTab(page, topic) {
     empty: emptyState("A topic's configs need the permission DescribeConfigs on it."),
     search: { label: 'Filter configs', textOf: (s) => s.name },
   });
-  return { element: list.element, update: ({ settings }) => list.update(settings.sort((a, b) => Number(b.set) - Number(a.set))) };
+  return { element: list.element, update: ({ settings }) => list.update(settings.sort((a, b) => Number(b.set) - Number(a.set) || Number(!a.inherited) - Number(!b.inherited))) };
 }
 
 /**

@@ -58,6 +58,7 @@ export interface Setting {
   name: string;
   value: string | null;
   set: boolean;
+  inherited?: boolean;
   readOnly: boolean;
   documentation: string;
 }
