@@ -89,6 +89,9 @@ func (b *bank) awaitHistories(transfers int) map[string]string {
 		}
 		clear(histories)
 		err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+			if source, _ := r.Header("ce_source"); string(source) == "/stela" {
+				return nil
+			}
 			kind, _ := r.Header("ce_type")
 			histories[string(r.Key)] = strings.TrimSpace(histories[string(r.Key)] + " " + string(kind))
 			return nil

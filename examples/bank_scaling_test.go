@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -88,7 +89,7 @@ func upgradeBankAndRollBack(t *testing.T, release string) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b := newBank(t, 3)
-	current := b.branches[0].config.Path
+	current := buildReleasedBank(t)
 	deploy := func(program string) {
 		for n, p := range slices.Backward(b.branches) {
 			if p.process != nil {
@@ -113,6 +114,22 @@ func upgradeBankAndRollBack(t *testing.T, release string) {
 		b.awaitDivided(b.branches)
 		deploy(old)
 	})
+}
+
+// buildReleasedBank builds the bank of 0.6 with the present framework. Its call and its timer follow conditions, as
+// those of all earlier banks do, so it can run beside them. The present bank could only after a change-over.
+func buildReleasedBank(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	succeed(t, os.CopyFS(dir, os.DirFS(filepath.Join(testprogram.Tree(t, "7eb40cdb"), "examples", "bank"))))
+	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	succeed(t, err)
+	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
+	program := filepath.Join(t.TempDir(), "bank")
+	if out, err := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", program}, files...)...).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return program
 }
 
 // underLoad makes changes while transfers keep arriving, and then audits the bank.

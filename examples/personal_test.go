@@ -117,6 +117,7 @@ func TestForgetOnThreeNodes(t *testing.T) {
 	join("m2", "1")
 	joined, err := log.Stream("members", "m1").All(ctx)
 	succeed(t, err)
+	joined = joined[1:] // The first record starts the welcome mail.
 	if got, err := mailOf(ctx, log, joined[0]); got != mail {
 		t.Errorf("got %q, %v", got, err)
 	}

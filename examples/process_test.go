@@ -140,7 +140,7 @@ func TestTwoInstances(t *testing.T) {
 
 	first.define(t, "go", time.Now().Add(24*time.Hour))
 	winners := raceForSeats(t, first, second)
-	wantEvents("go", 6)
+	wantEvents("go", 7) // One of them starts the timer.
 
 	// The killed instance recognizes the commands that took effect, whichever instance took them.
 	first.start(t)
@@ -152,7 +152,7 @@ func TestTwoInstances(t *testing.T) {
 		}
 		token = r.token
 	}
-	wantEvents("go", 6)
+	wantEvents("go", 7)
 	wantStudents := func(i *instance) {
 		t.Helper()
 		if got := slices.Sorted(slices.Values(i.get(t, "go", token).Students)); !slices.Equal(got, winners) {
@@ -177,7 +177,7 @@ func TestTwoInstances(t *testing.T) {
 	}
 
 	out, err := exec.CommandContext(t.Context(), program, "rebuild", "--switch", "--service", first.address).CombinedOutput()
-	if want := "rebuilt from 8 events: equal to the live state, and now in use\n"; err != nil || string(out) != want {
+	if want := "rebuilt from 11 events: equal to the live state, and now in use\n"; err != nil || string(out) != want {
 		t.Errorf("rebuild: %v: %s", err, out)
 	}
 	wantStudents(first)
@@ -186,7 +186,7 @@ func TestTwoInstances(t *testing.T) {
 	second.data = t.TempDir()
 	second.start(t)
 	wantStudents(second)
-	wantEvents("soon", 2)
+	wantEvents("soon", 4)
 
 	testcluster.Stop(t, first.process)
 	testcluster.Stop(t, second.process)
@@ -236,7 +236,7 @@ func confirmRestore(t *testing.T, i *instance, log *client.Client) {
 	}
 	i.data = t.TempDir()
 	run(strings.Join(confirm, " "), false, "--http", i.cluster.HTTP(1), "--listen", i.address, "--data", i.data)
-	run("with 8 events", true, confirm...)
+	run("with 11 events", true, confirm...)
 	i.start(t)
 }
 

@@ -66,8 +66,22 @@ func TestServiceDoesNotImportTheServer(t *testing.T) {
 }
 
 func TestPersonalDataPage(t *testing.T) {
-	code := strings.Join(codeLines(read(t, "members/main.go")+read(t, "members/main_test.go")+read(t, "personal_test.go")), "\n")
-	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/erasure.md"), -1) {
+	checkBlocks(t, "erasure.md", "members/main.go", "members/main_test.go", "personal_test.go")
+}
+
+func TestCallsAndTimersPage(t *testing.T) {
+	checkBlocks(t, "calls-and-timers.md", "subscriptions/main.go", "subscriptions/main_test.go")
+}
+
+// checkBlocks checks that each Go block of a page is in one of the files.
+func checkBlocks(t *testing.T, page string, files ...string) {
+	t.Helper()
+	var lines []string
+	for _, name := range files {
+		lines = append(lines, codeLines(read(t, name))...)
+	}
+	code := strings.Join(lines, "\n")
+	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/"+page), -1) {
 		if !strings.Contains(code, strings.Join(codeLines(block[1]), "\n")) {
 			t.Errorf("the examples do not have this code:\n%s", block[1])
 		}
@@ -82,7 +96,7 @@ func TestBankPages(t *testing.T) {
 		lines = append(lines, codeLines(read(t, "bank/"+name+".go"))...)
 	}
 	code := strings.Join(lines, "\n")
-	for page, count := range map[string]int{"services.md": 5, "simulation.md": 3, "read-models.md": 1, "postgres.md": 1} {
+	for page, count := range map[string]int{"services.md": 6, "simulation.md": 3, "read-models.md": 1, "postgres.md": 1} {
 		blocks := goBlock.FindAllStringSubmatch(read(t, "../docs/"+page), count)
 		if len(blocks) != count {
 			t.Errorf("%s has %d Go blocks, want at least %d", page, len(blocks), count)

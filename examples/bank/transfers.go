@@ -53,24 +53,35 @@ func transfers(check checker) *framework.Entity[Transfer] {
 		return d.Append(requested(m))
 	})
 
+	fraud := framework.NewCall(c, "fraud", check, func(d *framework.Decider, _ Transfer, m Move, honest bool) error {
+		switch {
+		case d.Cancelled(): // The response is too late.
+			return nil
+		case honest:
+			return d.Append(approved(m))
+		}
+		return d.Append(flagged(m), reversed(m))
+	})
+	slow := framework.NewTimer(c, "slow", func(d *framework.Decider, s Transfer, m Move) error {
+		if s.Step != "held" {
+			return nil
+		}
+		fraud.CancelAll(d)
+		return d.Append(reversed(m))
+	})
+
+	transfer := func(_ string, m Move) string { return m.Transfer }
+	framework.On(c, "accounts", "debited", transfer, func(d *framework.Decider, _ Transfer, m Move) error {
+		fraud.Start(d, m)
+		slow.Start(d, d.Now().Add(5*time.Second), m)
+		return d.Append(held(m))
+	})
 	on := func(eventType string, next func(Move) any) {
-		framework.On(c, "accounts", eventType, func(_ string, m Move) string { return m.Transfer },
-			func(d *framework.Decider, _ Transfer, m Move) error { return d.Append(next(m)) })
+		framework.On(c, "accounts", eventType, transfer, func(d *framework.Decider, _ Transfer, m Move) error { return d.Append(next(m)) })
 	}
-	on("debited", func(m Move) any { return held(m) })
 	on("debit-refused", func(Move) any { return ended{"no-funds"} })
 	on("credited", func(Move) any { return ended{"done"} })
 	on("credit-refused", func(m Move) any { return reversed(m) })
 	on("refunded", func(Move) any { return ended{"refunded"} })
-
-	framework.Call(c, "fraud", func(s Transfer) (Move, bool) { return s.Move, s.Step == "held" }, check,
-		func(d *framework.Decider, s Transfer, honest bool) error {
-			if honest {
-				return d.Append(approved(s.Move))
-			}
-			return d.Append(flagged(s.Move), reversed(s.Move))
-		})
-	framework.Timeout(c, "slow", 5*time.Second, func(s Transfer) bool { return s.Step == "held" },
-		func(d *framework.Decider, s Transfer) error { return d.Append(reversed(s.Move)) })
 	return c
 }

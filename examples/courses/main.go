@@ -2,6 +2,7 @@
 package main
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,10 +31,14 @@ func courses() *framework.Entity[Course] {
 	framework.Event(c, "course.defined", func(s *Course, e Defined) { s.Defined = e })
 	framework.Event(c, "course.subscribed", func(s *Course, e Subscribed) { s.Students = append(s.Students, e.Student) })
 	framework.Event(c, "course.closed", func(s *Course, _ Closed) { s.Closed = true })
+	deadline := framework.NewTimer(c, "deadline", func(d *framework.Decider, _ Course, _ struct{}) error {
+		return d.Append(Closed{})
+	})
 	framework.Command(c, "define", func(d *framework.Decider, _ Course, e Defined) error {
 		if d.Exists() {
 			return framework.Refuse("exists")
 		}
+		deadline.Start(d, cmp.Or(e.Until, d.Now()), struct{}{}) // A course without a deadline closes at once.
 		return d.Append(e)
 	})
 	framework.Command(c, "subscribe", func(d *framework.Decider, s Course, e Subscribed) error {
@@ -45,8 +50,6 @@ func courses() *framework.Entity[Course] {
 		}
 		return d.Append(e)
 	})
-	framework.Timer(c, "deadline", func(s Course) (time.Time, bool) { return s.Until, !s.Closed },
-		func(d *framework.Decider, _ Course) error { return d.Append(Closed{}) })
 	return c
 }
 

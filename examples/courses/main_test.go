@@ -19,7 +19,7 @@ func TestLastSeat(t *testing.T) {
 
 func TestDeadline(t *testing.T) {
 	frameworktest.For(t, courses()).
-		Given("go", oneSeat).
+		When("go", "define", oneSeat).
 		WhenTimePasses(59*time.Minute).Then().
 		WhenTimePasses(time.Minute).Then(Closed{}).
 		When("go", "subscribe", Subscribed{"ada"}).ThenRefused("not-open")

@@ -25,6 +25,16 @@ func members(sendMail func(key, to string) error) *framework.Entity[Member] {
 	c := framework.NewEntity[Member]("members")
 	framework.Event(c, "member.joined", func(s *Member, e Joined) { s.Joined = e })
 	framework.Event(c, "member.welcomed", func(s *Member, _ Welcomed) { s.Welcomed = true })
+	send := func(_ context.Context, key string, request Joined) (Welcomed, error) {
+		to, err := request.Mail.Get()
+		if err == nil {
+			err = sendMail(key, to)
+		} else if errors.Is(err, personal.ErrForgotten) {
+			err = nil // A retry would not bring the address back.
+		}
+		return Welcomed{}, err
+	}
+	welcome := framework.NewCall(c, "welcome", send, func(d *framework.Decider, _ Member, _ Joined, e Welcomed) error { return d.Append(e) })
 	framework.Command(c, "join", func(d *framework.Decider, s Member, e Joined) error {
 		if mail, _ := e.Mail.Get(); !strings.Contains(mail, "@") {
 			return framework.Refuse("invalid-mail")
@@ -35,19 +45,9 @@ func members(sendMail func(key, to string) error) *framework.Entity[Member] {
 		if _, err := s.Mail.Get(); d.Exists() && !errors.Is(err, personal.ErrForgotten) {
 			return framework.Refuse("exists")
 		}
+		welcome.Start(d, e)
 		return d.Append(e)
 	})
-	framework.Call(c, "welcome", func(s Member) (Joined, bool) { return s.Joined, !s.Welcomed },
-		func(_ context.Context, key string, request Joined) (Welcomed, error) {
-			to, err := request.Mail.Get()
-			if err == nil {
-				err = sendMail(key, to)
-			} else if errors.Is(err, personal.ErrForgotten) {
-				err = nil // A retry would not bring the address back.
-			}
-			return Welcomed{}, err
-		},
-		func(d *framework.Decider, _ Member, e Welcomed) error { return d.Append(e) })
 	return c
 }
 

@@ -19,8 +19,8 @@ func TestForget(t *testing.T) {
 func TestWelcome(t *testing.T) {
 	sent := map[string]bool{}
 	frameworktest.For(t, members(func(_, to string) error { sent[to] = true; return nil })).
-		Given("m1", Joined{personal.Of("ada@example.com")}).
-		Given("m2", Joined{personal.Of("bob@example.com")}).
+		When("m1", "join", Joined{personal.Of("ada@example.com")}).
+		When("m2", "join", Joined{personal.Of("bob@example.com")}).
 		WhenForgotten("m2").
 		WhenCalled().Then(Welcomed{}, Welcomed{})
 	if len(sent) != 1 || !sent["ada@example.com"] {

@@ -71,6 +71,9 @@ func (b *bank) audit() {
 	b.eventually("all transfers end", func(context.Context) error {
 		histories := map[string]string{}
 		b.replay("transfers", func(r client.Record) error {
+			if source, _ := r.Header("ce_source"); string(source) == "/stela" {
+				return nil
+			}
 			kind, _ := r.Header("ce_type")
 			histories[string(r.Key)] += " " + string(kind)
 			return nil
