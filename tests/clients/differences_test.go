@@ -32,7 +32,7 @@ var differences = []difference{
 	{`CreatePartitions Topics.Assignment empty`, `INVALID_REPLICA_ASSIGNMENT`, `NONE`, "an empty assignment is none"},
 	{`InitProducerID Producer(ID|Epoch) (-5|lowest)`, `PRODUCER_FENCED`, `INVALID_REQUEST`, "no producer has such an id or epoch"},
 	{`AlterUserSCRAMCredentials Upsertions.* (illegal|null|empty|garbage)`, `NONE`, `UNACCEPTABLE_CREDENTIAL`, "nobody could log in with it"},
-	{`WriteTxnMarkers Markers.(Producer|Coordinator)Epoch .*`, `INVALID_PRODUCER_EPOCH`, `NONE`, "without an open transaction there is nothing to end"},
+	{`WriteTxnMarkers Markers.(ProducerEpoch|CoordinatorEpoch|TransactionVersion) .*`, `INVALID_PRODUCER_EPOCH`, `NONE`, "without an open transaction there is nothing to end"},
 	{`(Describe|Create|Delete)ACLs .*(Type|Operation) .*`, `NONE`, `INVALID_REQUEST`, "a filter or rule with unknown types would never match; users are not a resource"},
 	{`(IncrementalAlter|Alter)Configs Resources.ResourceName empty`, `INVALID_REQUEST`, `INVALID_TOPIC_EXCEPTION`, "the name is what is wrong"},
 	{`(AlterReplicaLogDirs|DescribeProducers) .*Topics.Topic .*`, `INVALID_TOPIC_EXCEPTION`, `LOG_DIR_NOT_FOUND|UNKNOWN_TOPIC_OR_PARTITION`, "a topic that cannot exist does not exist"},
