@@ -179,6 +179,27 @@ func (c *Client) StartOffsets(ctx context.Context, topics ...string) (Offsets, e
 	return c.offsets(ctx, (*kadm.Client).ListStartOffsets, topics)
 }
 
+// EpochEnd returns the offset of a partition's first record with a leader epoch above the given one, or the
+// partition's end if there is none. A record that was read with this epoch at or after that offset is lost. The
+// result is -1 for an epoch that is negative or has not begun.
+func (c *Client) EpochEnd(ctx context.Context, topic string, partition, epoch int32) (int64, error) {
+	admin, err := c.adminClient()
+	if err != nil {
+		return 0, err
+	}
+	var request kadm.OffsetForLeaderEpochRequest
+	request.Add(topic, partition, epoch)
+	ends, err := admin.OffsetForLeaderEpoch(ctx, request)
+	end, found := ends[topic][partition]
+	if err = cmp.Or(err, end.Err); err == nil && !found {
+		err = kerr.UnknownTopicOrPartition
+	}
+	if err != nil {
+		return 0, fmt.Errorf("find the end of epoch %d in partition %d of %s: %w", epoch, partition, topic, err)
+	}
+	return end.EndOffset, nil
+}
+
 // electionTimeout bounds the wait for the successor of a partition's leader, which takes about a second at most.
 const electionTimeout = 5 * time.Second
 

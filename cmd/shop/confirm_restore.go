@@ -20,7 +20,10 @@ func newConfirmRestore(g *globalFlags) *cobra.Command {
 		Short: "Let a service start on its restored topic",
 		Long: `Confirm that a service's topic was restored from a backup point after the
 service's last event. If the point is earlier, restore the whole cluster instead,
-because other services have acted on the events that are missing.`,
+because other services have acted on the events that are missing.
+
+The command also ends the service's report of streams that have decided on lost
+inputs. Check those streams first.`,
 		Example: "  shop confirm-restore --topic payment-events",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return g.confirmRestore(cmd.Context(), topic) },

@@ -37,11 +37,13 @@ const (
 
 // A fleet is a node and instances of a service with an input, a call and a timer, in virtual time.
 type fleet struct {
-	t       *testing.T
-	pipes   *network.Pipes
-	log     *client.Client
-	started []*jobInstance
-	asked   int
+	t        *testing.T
+	pipes    *network.Pipes
+	disk     vfs.FS // of the node
+	stopNode func()
+	log      *client.Client
+	started  []*jobInstance
+	asked    int
 
 	slots            int         // calls in flight per instance
 	cured            atomic.Bool // poisoned inputs can be decided on
@@ -65,15 +67,9 @@ type jobInstance struct {
 func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
 	bubble.Test(t, func(t *testing.T) {
 		defer time.Sleep(5 * time.Minute) // fasthttp's client has goroutines that outlive Close.
-		f := &fleet{t: t, pipes: network.NewPipes(), slots: 4}
-		node, err := server.New(server.Config{
-			Storage: vfs.NewMem(), Network: f.pipes.Host("n"), SegmentBytes: 16 << 20, TailBytes: 1 << 20,
-			Kafka: []server.Listener{{Bind: "n:9092"}}, HTTP: "n:9644",
-		})
-		succeed(t, err)
-		defer node.Close()
-		f.log = f.connect(f.dial("test", new(atomic.Bool)))
-		defer f.log.Close()
+		f := &fleet{t: t, pipes: network.NewPipes(), disk: vfs.NewMem(), slots: 4}
+		f.startNode()
+		defer func() { f.stopNode() }()
 		succeed(t, f.log.CreateTopics(t.Context(), client.Topic{Name: "requests", Partitions: 2}))
 		synctest.Wait() // A new cluster offers transactions only once it has raised its feature level.
 		defer func() {
@@ -85,6 +81,23 @@ func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
 		}()
 		test(t, f)
 	})
+}
+
+// startNode also connects f.log.
+func (f *fleet) startNode() {
+	node, err := server.New(server.Config{
+		Storage: f.disk, Network: f.pipes.Host("n"), SegmentBytes: 16 << 20, TailBytes: 1 << 20,
+		Kafka: []server.Listener{{Bind: "n:9092"}}, HTTP: "n:9644",
+	})
+	succeed(f.t, err)
+	f.log = f.connect(f.dial("test", new(atomic.Bool)))
+	f.stopNode = func() { f.log.Close(); _ = node.Close() }
+}
+
+func (f *fleet) restartNode(whileStopped func()) {
+	f.stopNode()
+	whileStopped()
+	f.startNode()
 }
 
 type dialer = func(context.Context, string, string) (net.Conn, error)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
@@ -74,7 +73,7 @@ func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason str
 	var err error
 	in.StoredEvent, err = c.decode(r)
 	if in.record = r; topicID != "" {
-		in.partition = shortHash(topicID, 8) + "." + strconv.Itoa(int(r.Partition))
+		in.partition = watermarkPartition(topicID, r.Partition)
 	}
 	if !c.definition.assignStart(&in, r.Time) {
 		in.Data, err = unread(in.Type), nil

@@ -26,6 +26,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
 	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "stela_service_failing_timers", "Due timers whose handler failed in its last run.", status.FailingTimers)
+	m.Add("gauge", "stela_service_lost_input_streams", "Streams that have decided on inputs which a restore or a recovery has lost.", status.LostInputStreams)
 	m.Add("gauge", "stela_service_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
 	m.Add("gauge", "stela_service_held_partitions", "Partitions of a divided entity on this instance's disk.", status.HeldPartitions)
 	m.Add("gauge", "stela_service_aside_records", "Rejected records.", status.Aside)

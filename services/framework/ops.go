@@ -80,6 +80,9 @@ type Status struct {
 	OwnedPartitions int    `json:"ownedPartitions"`
 	// FailingTimers is the number of this instance's due timers whose handler failed in its last run.
 	FailingTimers int `json:"failingTimers"`
+	// LostInputStreams is the number of streams that have decided on inputs which a restore or a recovery
+	// has lost. It covers the whole service, and is 0 again after ConfirmRestore.
+	LostInputStreams int `json:"lostInputStreams"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -148,6 +151,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
 	current.division.addTo(&status)
+	current.losses.addTo(&status)
 	lag, err := current.lag(ctx)
 	if err != nil {
 		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())

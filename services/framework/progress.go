@@ -1,6 +1,8 @@
 package framework
 
 import (
+	"strconv"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
@@ -67,4 +69,9 @@ func storeWatermarks(tx *state.Tx, r *client.Record, stream string) {
 	for _, w := range progress.ParseWatermarks(string(text)) {
 		tx.SetWatermarks(stream, w.Partition, progress.ParseWatermarks(tx.Watermarks(stream, w.Partition)).With(&w).String())
 	}
+}
+
+// watermarkPartition returns the name that an input partition has in watermarks.
+func watermarkPartition(topicID string, partition int32) string {
+	return shortHash(topicID, 8) + "." + strconv.Itoa(int(partition))
 }

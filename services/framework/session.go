@@ -41,6 +41,7 @@ type session struct {
 	member    *groupMember
 	division  *division // nil unless the entity is divided
 	stranded  *strandedWatch
+	losses    *lossCheck
 	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
@@ -92,6 +93,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner},
+		losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
 }
 
@@ -101,6 +103,7 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 	err := s.start(s.ctx, identity, first)
 	if err == nil {
 		s.spawn(s.maintain)
+		s.background.start(func() { s.losses.run(s.ctx) })
 		err = s.member.run(s.ctx, identity, s.routes.cohort)
 	}
 	s.fail(err)

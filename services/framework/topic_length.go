@@ -60,6 +60,9 @@ func (l *sharedLog) checkOwnTopic(end client.Offsets) error {
 // ConfirmRestore lets a service start on its own topic after that was deleted and restored, and returns
 // the number of its events. The caller vouches that the backup's point is after the service's last event.
 // It fails if the checkpoints prove otherwise, and changes nothing if the service needs no confirmation.
+//
+// It also ends the report of [Status.LostInputStreams], whose streams the caller must have checked.
 func ConfirmRestore(ctx context.Context, log *client.Client, d Definition) (events int64, err error) {
-	return checkpoints.ConfirmRestore(ctx, log, d.Name, d.Topic, d.checkpointTopic())
+	confirmed, err := checkpoints.ConfirmRestore(ctx, log, d.Name, d.Topic, d.checkpointTopic())
+	return confirmed.Events, err
 }

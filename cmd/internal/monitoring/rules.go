@@ -159,6 +159,10 @@ func Alerts() []Alert {
 			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
 		},
 		{
+			"StelaServiceInputsLost", "max by (job, service) (stela_service_lost_input_streams) > 0", "1m", false,
+			"{{ $value }} streams of service {{ $labels.service }} have decided on inputs that the log has lost.", askService,
+		},
+		{
 			"StelaServiceCallsStuck", "max by (job, service, instance) (stela_service_pending_call_seconds) > 600", "1m", false,
 			"A call of service {{ $labels.service }} on {{ $labels.instance }} has had no outcome for {{ $value | humanizeDuration }}.", askService,
 		},

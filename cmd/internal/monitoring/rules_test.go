@@ -58,6 +58,7 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaServiceDown", series{"up" + a: "1x10 0x10", "stela_service_ready" + a: "1x10 stale"}, "14m", "17m"},
 		{"StelaServiceDown", series{"up" + a: "0x21", "stela_service_ready" + b: "_x10 1x10"}, "9m", "17m"}, // At first, the job has no service.
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
+		{"StelaServiceInputsLost", series{"stela_service_lost_input_streams" + a: "0x10 7x10"}, "9m", "13m"},
 		{"StelaServiceCallsStuck", series{"stela_service_pending_call_seconds" + a: "0+60x20"}, "10m", "13m"},
 		{"StelaServiceTimersFailing", series{"stela_service_failing_timers" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaLinkStalled", series{

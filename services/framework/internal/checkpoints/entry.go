@@ -22,6 +22,9 @@ type Entry struct {
 	Routes     *Routes             `json:"routes,omitempty"`
 	Rollout    *Rollout            `json:"rollout,omitempty"`
 	Length     *TopicLength        `json:"length,omitempty"`
+	Loss       *Loss               `json:"loss,omitempty"`
+	// Settled has all truncations that an operator has confirmed so far.
+	Settled []Truncation `json:"settled,omitempty"`
 	// Journal is the id of a fold that has run with a framework which records calls and timers. The release's
 	// description cannot say so, because an unchanged program must keep that of version 0.5.
 	Journal string `json:"journal,omitempty"`
@@ -104,6 +107,10 @@ func (e Entry) key() []byte {
 		return []byte("routes")
 	case e.Length != nil:
 		return []byte("length")
+	case e.Loss != nil:
+		return []byte("loss")
+	case e.Settled != nil:
+		return []byte("settled")
 	case e.Rollout != nil:
 		return []byte("rollout")
 	case e.Journal != "":

@@ -27,6 +27,8 @@ type Log struct {
 	seen        map[int32]time.Time // when each checkpoint was read
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
+	loss        Loss
+	settled     []Truncation
 	events      map[string]deploy.Members
 	releases    []deploy.Description
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
@@ -76,6 +78,12 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
+	}
+	if entry.Loss != nil {
+		l.loss = *entry.Loss
+	}
+	if entry.Settled != nil {
+		l.settled = entry.Settled
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)

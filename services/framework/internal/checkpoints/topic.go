@@ -27,38 +27,54 @@ func (l *Log) Load(ctx context.Context, log *client.Client, topic string) (end c
 	return request.To, log.Replay(ctx, request)
 }
 
-// ConfirmRestore records the length of a service's restored topic, if the service waits for that, and returns the length.
-func ConfirmRestore(ctx context.Context, log *client.Client, service, topic, checkpointTopic string) (events int64, err error) {
+// A Confirmation is the result of ConfirmRestore.
+type Confirmation struct {
+	Events      int64 // of the service's topic
+	SettledLoss bool
+}
+
+// ConfirmRestore records the length of a service's restored topic, if the service waits for that, and
+// settles the loss of inputs that its instances report.
+func ConfirmRestore(ctx context.Context, log *client.Client, service, topic, checkpointTopic string) (c Confirmation, err error) {
 	shared := NewLog()
 	if _, err := shared.Load(ctx, log, checkpointTopic); err != nil {
-		return 0, err
+		return c, err
 	}
 	if own, _ := shared.Length(""); own != "" && own != topic {
-		return 0, fmt.Errorf("%s appends to topic %s, not to %s", service, own, topic)
+		return c, fmt.Errorf("%s appends to topic %s, not to %s", service, own, topic)
 	}
 	ids, err := log.TopicIDs(ctx, topic)
 	if err != nil {
-		return 0, err
+		return c, err
 	}
 	if ids[topic] == "" {
-		return 0, fmt.Errorf("topic %s does not exist: run 'stela topic restore %[1]s --as %[1]s --from BACKUP' first", topic)
+		return c, fmt.Errorf("topic %s does not exist: run 'stela topic restore %[1]s --as %[1]s --from BACKUP' first", topic)
 	}
 	end, err := log.EndOffsets(ctx, topic)
 	if err != nil {
-		return 0, err
+		return c, err
 	}
-	entry := Entry{Length: &TopicLength{Topic: topic, ID: ids[topic], Events: end.Events()}}
-	if unconfirmed, err := shared.CompareTopic(*entry.Length, checkpointTopic); !unconfirmed {
-		return end.Events(), err
+	c.Events = end.Events()
+	length := Entry{Length: &TopicLength{Topic: topic, ID: ids[topic], Events: c.Events}}
+	unconfirmed, err := shared.CompareTopic(*length.Length, checkpointTopic)
+	if unconfirmed {
+		err = write(ctx, log, checkpointTopic, length)
 	}
-	record, err := entry.Record(checkpointTopic)
+	if settlement, isNeeded := shared.settlement(); isNeeded && err == nil {
+		c.SettledLoss, err = true, write(ctx, log, checkpointTopic, settlement)
+	}
+	return c, err
+}
+
+func write(ctx context.Context, log *client.Client, topic string, entry Entry) error {
+	record, err := entry.Record(topic)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	producer, err := log.Producer(client.ProducerConfig{})
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer producer.Close()
-	return end.Events(), producer.Produce(ctx, record)
+	return producer.Produce(ctx, record)
 }

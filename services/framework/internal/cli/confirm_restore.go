@@ -38,9 +38,13 @@ func (c *commandLine) confirmRestore(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
-	events, err := checkpoints.ConfirmRestore(ctx, log, writer.Name, writer.Topic, writer.CheckpointTopic)
-	if err == nil {
-		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", writer.Name, writer.Topic, events)
+	confirmed, err := checkpoints.ConfirmRestore(ctx, log, writer.Name, writer.Topic, writer.CheckpointTopic)
+	switch {
+	case err != nil:
+	case confirmed.SettledLoss:
+		fmt.Fprintf(c.Out, "%s no longer reports the streams of topic %s that have decided on lost inputs\n", writer.Name, writer.Topic)
+	default:
+		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", writer.Name, writer.Topic, confirmed.Events)
 	}
 	return err
 }

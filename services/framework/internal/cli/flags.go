@@ -62,7 +62,7 @@ func (c *commandLine) subcommands() []subcommand {
 		{"parked replay", "Retry the parked events", "", nil, c.calling(c.replayParked)},
 		{"parked drop", "Skip parked events permanently", drop, c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
-		{"confirm-restore", "Confirm that a restored topic has all of the service's events", "--topic " + cmp.Or(c.program.Topic, "TOPIC"), c.confirmRestoreFlags, c.confirmRestore},
+		{"confirm-restore", "Confirm that a restored topic has all of the service's events, or that its decisions on lost inputs are checked", "--topic " + cmp.Or(c.program.Topic, "TOPIC"), c.confirmRestoreFlags, c.confirmRestore},
 	}
 	if c.program.ServeOnly {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"

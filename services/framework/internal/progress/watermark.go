@@ -33,6 +33,9 @@ type Watermark struct {
 	holes []int64
 }
 
+// Last returns the leader epoch and the offset of the last input that the watermark has passed.
+func (w *Watermark) Last() (epoch int32, offset int64) { return int32(w.epoch), w.next - 1 }
+
 func (w *Watermark) hasReaction(tag string) bool {
 	for rest := w.reactions; rest != ""; rest = rest[TagLength:] {
 		if rest[:TagLength] == tag {

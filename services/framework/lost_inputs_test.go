@@ -1,0 +1,110 @@
+package framework_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/server"
+)
+
+// recoverWithout takes the node back to before some work, except for the topic jobs. That is what a
+// survivor has if it lags only in the shards of the inputs.
+func (f *fleet) recoverWithout(work func()) {
+	ctx, copied := f.t.Context(), vfs.NewMem()
+	from, err := f.log.EndOffsets(ctx, "jobs")
+	succeed(f.t, err)
+	f.restartNode(func() {
+		_, err := vfs.Clone(f.disk, copied, server.DefaultData, server.DefaultData)
+		succeed(f.t, err)
+	})
+	work()
+	to, err := f.log.EndOffsets(ctx, "jobs")
+	succeed(f.t, err)
+	var survivors []*client.Record
+	succeed(f.t, f.log.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
+		survivor := &client.Record{Topic: r.Topic, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)}
+		for _, h := range r.Headers {
+			survivor.Headers = append(survivor.Headers, client.Header{Name: strings.Clone(h.Name), Value: slices.Clone(h.Value)})
+		}
+		survivors = append(survivors, survivor)
+		return nil
+	}}))
+	f.restartNode(func() {
+		f.disk = copied
+		_, err := server.Recover(server.RecoverConfig{Data: server.DefaultData, Storage: copied, Accept: true})
+		succeed(f.t, err)
+	})
+	producer, err := f.log.Producer(client.ProducerConfig{})
+	succeed(f.t, err)
+	defer producer.Close()
+	succeed(f.t, producer.Produce(ctx, survivors...))
+}
+
+// work runs an instance until it has done some more jobs.
+func (f *fleet) work(count int) {
+	i := f.start()
+	f.ask(count)
+	f.finish(time.Minute, i)
+	i.stop()
+}
+
+// wantLost starts an instance, and checks that it reports exactly the jobs in a range.
+func (f *fleet) wantLost(from, to int) *jobInstance {
+	f.t.Helper()
+	i := f.start()
+	time.Sleep(10 * time.Second)
+	succeed(f.t, i.Ready())
+	status := i.Status(f.t.Context())
+	if status.LostInputStreams != to-from || strings.Contains(status.Detail, "confirm-restore --topic jobs") != (to > from) {
+		f.t.Errorf("the status has %d streams and the detail %q, want %d streams", status.LostInputStreams, status.Detail, to-from)
+	}
+	for n := range f.asked {
+		isNamed := strings.Contains(i.logged.String(), fmt.Sprintf(`has lost" service=jobs stream=job-%d topic=requests`, n))
+		if isNamed != (from <= n && n < to) {
+			f.t.Errorf("the log names job %d: %t", n, isNamed)
+		}
+	}
+	return i
+}
+
+func TestDecisionsOnLostInputsAreReported(t *testing.T) {
+	for name, afterLoss := range map[string]func(f *fleet){
+		"the input ends before the decisions": func(*fleet) {},
+		"other inputs have taken the offsets": func(f *fleet) { f.ask(20) },
+		"the lost inputs have come again":     func(f *fleet) { f.request(4, 9, "{}"); f.request(4, 9, "{}") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(_ *testing.T, f *fleet) {
+				f.work(4)
+				f.recoverWithout(func() { f.work(5) })
+				afterLoss(f)
+				f.wantLost(4, 9).stop()
+				f.wantLost(4, 9) // A restart does not end the report.
+			})
+		})
+	}
+}
+
+func TestConfirmationSettlesOnlyTheReportedLoss(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.work(4)
+		f.recoverWithout(func() {})
+		f.wantLost(0, 0).stop()
+
+		f.recoverWithout(func() { f.work(2) })
+		i := f.wantLost(4, 6)
+		succeed(t, f.confirmRestore())
+		f.within(5*time.Second, "the report ends", func() bool { return i.Status(t.Context()).LostInputStreams == 0 })
+		i.stop()
+		f.wantLost(0, 0).stop()
+
+		f.recoverWithout(func() { f.work(3) })
+		f.wantLost(6, 9)
+	})
+}
