@@ -43,7 +43,8 @@ func (c *callState) intent(stream string) Intent {
 // Call declares an external call. When request first returns true for a stream's state, send is
 // called with that request until it returns no error, and handle then decides on the response.
 // The call is repeated until handle appends an event or request returns false. handle runs only while
-// the state still asks for the call; see OnLate.
+// the state still asks for the call; see OnLate. It gets the present state, and the request from SentRequest.
+// request must depend on the state alone, and not on the clock.
 //
 // Every attempt, on any instance, has the same key, which the other side must use to act once. The request
 // is the same too, unless a new release derives another one. A later call has a new key. It starts when
@@ -179,6 +180,9 @@ func (c *Entity[S]) foldCall(j *journal, row *entityRow[S], e *event.StoredEvent
 	step := j.step(c.firstNames.effect(deploy.Call, name))
 	isOutcome := func(key string) bool { return call.effect.isOutcome(j.tx, c.firstNames.of(deploy.Call, name), key, e) }
 	before, known := row.Calls[name]
+	if j.draft != nil && known && !before.Done && call.effect.ownIDs && unrecordedWriter(j.tx, j.stream, step.effect) == byOwnFold {
+		step.held = before.Key
+	}
 	own := step.resume(occurrence{before.Key, known && (before.Done || isOutcome(before.Key))})
 	request, wanted := call.request(row.State)
 	next, data := own, []byte(before.Request)

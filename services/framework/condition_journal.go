@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/stela-db/stela/services/framework/internal/deploy"
@@ -79,7 +80,25 @@ func unrecordedWriter(tx *state.Tx, stream, effect string) string {
 func allUnrecorded(tx *state.Tx) iter.Seq2[string, string] {
 	return func(yield func(stream, effect string) bool) {
 		for key := range unrecorded.Scan(tx) {
-			if len(key) == 3 && !yield(key[0], key[2]) {
+			if len(key) == 3 && key[1] == unrecordedPart && !yield(key[0], key[2]) {
+				return
+			}
+		}
+	}
+}
+
+// standInPart takes the place of unrecordedPart in a row which says that an unclaimed occurrence has stood in for the
+// one that the state asked for. The row's value is the time of that event.
+const standInPart = "stand-in"
+
+// allStandIns yields the newest stand-in of each stream and effect.
+func allStandIns(tx *state.Tx) iter.Seq2[standIn, time.Time] {
+	return func(yield func(standIn, time.Time) bool) {
+		for key, value := range unrecorded.Scan(tx) {
+			if len(key) != 3 || key[1] != standInPart {
+				continue
+			}
+			if at, err := time.Parse(time.RFC3339Nano, value); err == nil && !yield(standIn{key[0], key[2]}, at) {
 				return
 			}
 		}
@@ -139,8 +158,9 @@ func (u *unclaimed) isSpent() bool { return u.Superseded && (u.Done || u.Ended) 
 type journal struct {
 	tx        *state.Tx
 	stream    string
-	text      string  // the event's attribute
-	draft     *[]byte // gets the attribute if the event is not stored yet; else nil
+	at        time.Time // of the event
+	text      string    // the event's attribute
+	draft     *[]byte   // gets the attribute if the event is not stored yet; else nil
 	unclaimed map[string]unclaimed
 	fromNow   []string
 	observe   func(effect string, result foldedEffect) // may be nil
@@ -157,6 +177,8 @@ type effectStep struct {
 	*journal
 	effect          string
 	ended, recorded occurrence
+	// held is the key of a call that waits for a new version. A draft must not record it, which would end the wait.
+	held string
 }
 
 func (j *journal) step(effect string) effectStep {
@@ -236,6 +258,11 @@ func (s effectStep) settle(own, next occurrence, isOutcome func(key string) bool
 	default:
 		isUnknown = true
 	}
+	// If another release still records the occurrence, the log shows that it is the same one.
+	isShown := s.recorded.exists() && !u.Ended && s.writer() != byOwnFold
+	if isKept && next.key == u.Key && own.key != u.Key && !isShown && s.draft == nil {
+		unrecorded.Put(s.tx, timeKey(s.at), s.stream, standInPart, s.effect)
+	}
 	s.record(own, next, isUnknown)
 	return next
 }
@@ -264,7 +291,7 @@ func (o occurrence) isRecordable() bool {
 }
 
 func (s effectStep) write(o occurrence, flags string) {
-	if !o.isRecordable() {
+	if !o.isRecordable() || o.key == s.held {
 		return
 	}
 	if o.done {
@@ -281,7 +308,8 @@ func (s effectStep) write(o occurrence, flags string) {
 
 // FromNowOn makes a call or a timer leave out the past, so that a new welcome mail does not go to every old customer.
 // It applies to a stream once a release that has it appends the event that makes its condition true, or that sets
-// or moves the timer. Keep the line for good.
+// or moves the timer. A stream whose condition stays true is thus left out for good, which NewCall and NewTimer
+// avoid. Keep the line for good.
 func (c *Entity[S]) FromNowOn(name string) {
 	c.checkEffect("FromNowOn", name)
 	c.fromNow = append(c.fromNow, name)

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -60,6 +61,25 @@ func OnLate[S, Q, R any](c *Entity[S], name string, handle func(d *Decider, s S,
 	}
 }
 
+type sentRequest struct {
+	data json.RawMessage
+	of   reflect.Type
+}
+
+// SentRequest returns the request whose response the handler of a Call decides on. The state may have moved on since
+// the call began, so take from the request what the response is about, such as the month of a charge. Its personal
+// values are encrypted. In another handler, or if Q is not the type of the call's request, the decision fails.
+func SentRequest[Q any](d *Decider) (request Q) {
+	var err error
+	if wanted := reflect.TypeFor[Q](); wanted == d.sent.of {
+		request, err = unmarshal[Q]("the request", d.sent.data)
+	} else {
+		err = fmt.Errorf("SentRequest[%v] is only for the handler of a Call whose request has that type", wanted)
+	}
+	d.err = cmp.Or(d.err, err)
+	return request
+}
+
 func (c *Entity[S]) callNamed(name string) *call[S] {
 	if i := slices.IndexFunc(c.calls, func(call call[S]) bool { return call.effect.Name == name }); i >= 0 {
 		return &c.calls[i]
@@ -70,6 +90,7 @@ func (c *Entity[S]) callNamed(name string) *call[S] {
 // respond passes a response to the handler that the state of its call selects.
 func (c *Entity[S]) respond(d *Decider, row *entityRow[S], r callResponse, key string) error {
 	call, current := c.callNamed(r.name), row.Calls[r.name]
+	d.sent = sentRequest{r.request, call.types[0]}
 	switch {
 	case current.Key == key && current.Done, hasResponded(d.tx, d.stream, c.firstNames.of(deploy.Call, r.name), key):
 		return nil

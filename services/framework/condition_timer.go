@@ -50,15 +50,26 @@ func timerCause(stream, name, setBy string) state.Cause {
 }
 
 // Timer declares a timer as a function of the state: due returns the time and whether the timer is
-// set. The zero time is not set. At that time the handler runs, and its events are appended once
-// for each time that the timer is set or moved. A handler that appends nothing runs again, with a
-// growing delay of up to 30 s, for as long as the timer stays set.
+// set. The zero time and a time after the year 9999 are not set. due must not read the clock.
+// At the due time the handler runs, and its events are appended once for each time that the timer is set or
+// moved. A handler that appends nothing runs again, with a growing delay of up to 30 s, for as long as the timer stays set.
 //
 // A timer waits until the entity has caught up with the topics of On, and fires late after an
 // outage, so commands must check deadlines with Decider.Now. A new timer applies to all streams, unless
 // you add Entity.FromNowOn. A changed due function applies to a stream from its next event on, or after SetStateVersion.
 func Timer[S any](c *Entity[S], name string, due func(s S) (time.Time, bool), handle func(d *Decider, s S) error) {
-	c.addTimer(timer[S]{schedule{name, 0}, func(s S, _ time.Time) (time.Time, bool) { return due(s) }, handle})
+	c.addTimer(timer[S]{schedule{name, 0}, func(s S, _ time.Time) (time.Time, bool) { return storable(due(s)) }, handle})
+}
+
+// storable keeps a due time within the years that JSON can hold. A later one never comes, and an earlier one is over.
+func storable(at time.Time, set bool) (time.Time, bool) {
+	switch year := at.UTC().Year(); {
+	case year > 9999:
+		return at, false
+	case year < 0:
+		return time.Date(0, time.January, 1, 0, 0, 0, 0, time.UTC), set
+	}
+	return at, set
 }
 
 // Timeout declares a Timer that is due once waiting has been true for the given time, counted from
@@ -73,6 +84,17 @@ func Timeout[S any](c *Entity[S], name string, limit time.Duration, waiting func
 func (c *Entity[S]) addTimer(t timer[S]) {
 	checkName("timer", t.name, slices.ContainsFunc(c.timers, func(other timer[S]) bool { return other.name == t.name }))
 	c.timers, c.shape = append(c.timers, t), append(c.shape, "timer "+t.name)
+}
+
+// limits returns the limit of each Timeout by its stored name.
+func (d *Definition) limits() map[string]time.Duration {
+	limits := map[string]time.Duration{}
+	for _, s := range d.timers {
+		if s.delay > 0 {
+			limits[d.firstNames.of(deploy.Timer, s.name)] = s.delay
+		}
+	}
+	return limits
 }
 
 // dueText returns the value of unclaimed.Request. A Timeout has no time of its own.

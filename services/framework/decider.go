@@ -22,8 +22,9 @@ type Decider struct {
 	exists    bool
 	now       time.Time
 	inputID   string
-	inputTime time.Time // zero if the input has none
-	returned  string    // the JSON of Return
+	inputTime time.Time   // zero if the input has none
+	sent      sentRequest // zero except in the handlers of a Call
+	returned  string      // the JSON of Return
 	eventOf   func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
 	events    []event.Event
 	err       error // the first error of Append or Open, which counts even if the handler drops it

@@ -69,6 +69,9 @@ type Definition struct {
 	outbox, outboxTimers []*outboxName
 	// foldFor returns a Fold that shows its calls and timers to an observer. It is nil except for an entity.
 	foldFor func(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error
+	// sampleOf returns a function that evaluates all conditions for a stream's present state, or nil if it has none.
+	// The field is nil without a Call, a Timer or a Timeout.
+	sampleOf func(tx *state.Tx, stream string) (evaluate func() map[string]string)
 
 	external *External // nil unless the rows are in a database that the instances share
 

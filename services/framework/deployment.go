@@ -46,6 +46,7 @@ func surveyed(definitions ...Definition) (components []survey.Component) {
 		components = append(components, survey.Component{
 			Name: d.Name, Release: d.describe(), CheckpointTopic: d.checkpointTopic(), FoldedTopics: d.foldedTopics(),
 			Writer: own.Writer, IsExternal: d.external != nil, Reactions: d.reactions(), Starts: d.starts, Decoder: d.surveyDecoder, Fits: d.fits,
+			Limits: d.limits(),
 			Replay: func(partition survey.Partition, probes []*deploy.Probe) error {
 				return replayPartition(d, partition, probes)
 			},

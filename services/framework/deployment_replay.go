@@ -27,8 +27,8 @@ type effectTrace struct {
 	IsOpen    bool   // the fold has not asked for that key so far
 	Unmatched int64  // outcomes for which it has not
 	Differs   bool   // see the fact of that name
-	// These two describe the stream's last event. See the facts of the same names.
-	Withdrawn, Unclaimed bool
+	// These describe the stream's last event. See the facts of the same names.
+	Withdrawn, Unclaimed, LeftOut bool
 }
 
 // A historyReplay folds one partition of an entity's topic with a new release, and neither decides nor calls.
@@ -103,6 +103,7 @@ func (h *historyReplay) trace(tx *state.Tx, e *event.StoredEvent) {
 		}
 		t.Withdrawn = recorded.exists() && !recorded.done && folded.next.key != recorded.key
 		t.Unclaimed = folded.unclaimed.Done && !folded.unclaimed.isSpent()
+		t.LeftOut = folded.next == skipped
 		if t.Stored = t.Stored || t.Outcome != "" || ended.exists() || recorded.exists(); t != before {
 			effectTraces.Put(tx, t, e.Stream, effect)
 		}
@@ -126,7 +127,12 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 		}
 	}
 	for key, t := range effectTraces.Scan(tx) {
-		add(deploy.Stored, key[1], key[0], 1)
+		if t.Stored || t.Differs {
+			add(deploy.Stored, key[1], key[0], 1)
+		}
+		if t.LeftOut {
+			add(deploy.LeftOut, key[1], key[0], 1)
+		}
 		add(deploy.Unmatched, key[1], key[0], t.Unmatched)
 		if t.Differs {
 			add(deploy.Differs, key[1], key[0], 1)
@@ -137,6 +143,12 @@ func (h *historyReplay) count(probes []*deploy.Probe) error {
 		if t.Unclaimed {
 			add(deploy.Unclaimed, key[1], key[0], 1)
 		}
+	}
+	for in := range h.core.Timers(tx) {
+		if in.Time.After(time.Now()) {
+			break
+		}
+		add(deploy.Overdue, h.core.definition.firstNames.effect(deploy.Timer, in.Type), in.Stream, 1)
 	}
 	parked := map[string]bool{}
 	for p := range allParked(tx, state.ParkedEvents) {

@@ -161,7 +161,7 @@ func changedEffects() []change {
 	}
 	return []change{
 		{"add a call", auction{after: func(c *Entity[invoice]) { thankWhile(c, 2) }}, `call thank starts for past events, unless you add c.FromNowOn("thank")`, ""},
-		{"add a call from now on", auction{after: func(c *Entity[invoice]) { thank(c); c.FromNowOn("thank") }}, "the calls or timers have changed\ntotals", ""},
+		{"add a call from now on", auction{after: func(c *Entity[invoice]) { thank(c); c.FromNowOn("thank") }}, "the calls or timers have changed\n  FromNowOn leaves call thank out", ""},
 		{"move a call", auction{call: "-", sells: sellingAs("sold", charging("charge"))}, `!c.FromNowOn("charge")`, ""},
 		{"move and rename a call", auction{call: "-", sells: sellingAs("sold", charging("debit"))}, `!entity invoices has lost call charge`, ""},
 		{"remove a call", auction{call: "-"}, "pending ones are given up", ""},

@@ -193,6 +193,9 @@ func (c *Entity[S]) Definition() Definition {
 		row, _ := c.rows.Get(tx, stream)
 		return row.Timers
 	}
+	if len(c.calls)+len(c.timers) > 0 {
+		d.sampleOf = c.sampleOf
+	}
 	c.addTrusted(&d)
 	c.checkRules()
 	for _, topic := range c.unordered {
@@ -229,7 +232,7 @@ func (c *Entity[S]) State(tx *state.Tx, stream string) (any, bool) { return c.Ge
 func (c *Entity[S]) foldFor(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error {
 	fromNow := c.effectNames(c.fromNow)
 	return func(tx *state.Tx, e event.StoredEvent) error {
-		return c.fold(&journal{tx: tx, stream: e.Stream, text: e.Effects, fromNow: fromNow, observe: observe}, &e)
+		return c.fold(&journal{tx: tx, stream: e.Stream, at: e.Time, text: e.Effects, fromNow: fromNow, observe: observe}, &e)
 	}
 }
 

@@ -152,6 +152,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
 	current.division.addTo(&status)
 	current.losses.addTo(&status)
+	current.watch.addTo(&status)
 	lag, err := current.lag(ctx)
 	if err != nil {
 		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())

@@ -42,6 +42,7 @@ type session struct {
 	division  *division // nil unless the entity is divided
 	stranded  *strandedWatch
 	losses    *lossCheck
+	watch     *conditionWatch
 	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
@@ -75,7 +76,8 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	for _, effect := range s.definition.Effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
-	folder.touch = member.touch
+	watch := &conditionWatch{env: e, impure: map[string]bool{}}
+	folder.touch = func(records []client.Record) { member.touch(records); watch.touch(records) }
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
 		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, released: func() {
@@ -92,8 +94,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
-		stranded: &strandedWatch{env: e, shared: shared, owner: owner},
-		losses: &lossCheck{env: e, topics: topics, shared: shared},
+		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared}, watch: watch,
 	}
 }
 
@@ -104,6 +105,7 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 	if err == nil {
 		s.spawn(s.maintain)
 		s.background.start(func() { s.losses.run(s.ctx) })
+		s.background.start(func() { s.watch.run(s.ctx) })
 		err = s.member.run(s.ctx, identity, s.routes.cohort)
 	}
 	s.fail(err)

@@ -27,6 +27,7 @@ type Log struct {
 	seen        map[int32]time.Time // when each checkpoint was read
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
+	limits      map[string]time.Duration
 	loss        Loss
 	settled     []Truncation
 	events      map[string]deploy.Members
@@ -79,6 +80,9 @@ func (l *Log) Apply(r *client.Record) {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
 	}
+	if entry.Limits != nil {
+		l.limits = entry.Limits
+	}
 	if entry.Loss != nil {
 		l.loss = *entry.Loss
 	}
@@ -123,6 +127,13 @@ func (l *Log) HasJournal(fold string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.journals[fold]
+}
+
+// Limits returns the recorded limits of the timeouts.
+func (l *Log) Limits() map[string]time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return maps.Clone(l.limits)
 }
 
 // EarlierEvents returns the members of each event type that version 0.4 has recorded.

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"slices"
+	"time"
 )
 
 // A Program is a release with all that is known about its past.
@@ -31,6 +32,8 @@ type Component struct {
 	Records map[string]int64
 	// IgnoresRecords says that the previous release has only run with a framework that derives all keys by folding.
 	IgnoresRecords bool
+	// Limits has those of the release's timeouts, and PastLimits those of the instance that started last, if it has recorded them.
+	Limits, PastLimits map[string]time.Duration
 	// KeptStarts are the reactions that have begun before their StartAt.
 	KeptStarts []Input
 }
@@ -107,6 +110,7 @@ func Compare(p Program) []Findings {
 		if p.IsPlan && len(c.Past) > 0 && !c.Trimmed {
 			c.compareCode()
 		}
+		c.compareLimits(p.IsPlan)
 		for _, writer := range p.Components {
 			c.compareWithWriter(writer)
 		}

@@ -71,8 +71,11 @@ func (c *comparison) replayEffects(kind Kind) {
 		}
 		starts, isKept := subject+" starts for past events", has(c.latest().effects(kind), name)
 		if !isKept {
-			starts += fmt.Sprintf(", unless you add c.FromNowOn(%q)", name)
+			starts += fmt.Sprintf(", unless you add c.FromNowOn(%q), which can leave streams out for good; New%s needs no such line", name, kind)
+		} else if kind == Timer {
+			c.reportOverdue(name)
 		}
+		c.reportLeftOut(kind, name)
 		if c.noteIf(&Probe{Effect: effect, Fact: Starts}, "%s", starts); kind == Call && isKept && !c.Release.Calls[name] {
 			c.noteIf(&Probe{Effect: effect, Fact: StartsUnknown}, "the running release may be making those calls under other keys, so wait for them before you deploy")
 		}
@@ -101,7 +104,15 @@ func (c *comparison) compareCode() {
 		for _, name := range names(c.Release.effects(kind)) {
 			c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Differs},
 				fmt.Sprintf("the code asks for %s %s at other events than the log records, so a fold or a condition has changed", kind.word(), name), "raise SetStateVersion")
+			c.reportLeftOut(kind, name)
 		}
+	}
+}
+
+func (c *comparison) reportLeftOut(kind Kind, name string) {
+	if effect := kind.Effect(name); slices.Contains(c.Release.FromNow, effect) {
+		c.noteIf(&Probe{Effect: effect, Fact: LeftOut},
+			"FromNowOn leaves %s %s out for as long as its condition stays true, which may be for good; to run it for later events, use New%s", kind.word(), name, kind)
 	}
 }
 

@@ -96,6 +96,10 @@ const (
 	Withdrawn
 	// Unclaimed counts the streams with a finished one that the replay has not asked for. It stands for their next one.
 	Unclaimed
+	// LeftOut counts the streams whose state asks for it, and for which FromNowOn has left it out.
+	LeftOut
+	// Overdue counts the streams in which a timer is set after the replay, and is due.
+	Overdue
 	// Differs counts the streams with an event of the previous release after which only one of the two releases asks for it.
 	Differs
 	// Parked counts the events that the replay cannot fold. It has no Effect.

@@ -17,6 +17,7 @@ type Component struct {
 	Release         deploy.Description
 	CheckpointTopic string
 	FoldedTopics    []string
+	Limits          map[string]time.Duration // of the timeouts
 	// Writer is the service that the events of the component's own topic name as their source.
 	Writer string
 	// IsExternal says that the rows are in PostgreSQL, which the survey does not read.

@@ -75,6 +75,7 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 		return c, err
 	}
 	n.resolveStarts(&c)
+	c.Limits, c.PastLimits = d.Limits, shared.Limits()
 	topic, _ := shared.Length("")
 	if c.Past = shared.Releases(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
