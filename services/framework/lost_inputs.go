@@ -91,10 +91,11 @@ func (c *lossCheck) search(ctx context.Context) (map[string][]checkpoints.Trunca
 			reported = time.Now()
 			c.logger.Info("comparing the decisions with the restored inputs", "service", d.Name, "read", read, "total", end.Events()-start.Events())
 		}
-		if source, _ := r.Header(event.HeaderSource); string(source) != own {
+		// A decision that only starts a call or a timer has its watermarks in the record of that start.
+		if source, _ := r.LastHeader(event.HeaderSource); string(source) != own && !isCallStart(&r) {
 			return nil
 		}
-		text, _ := r.Header("ce_" + watermarkAttribute)
+		text, _ := r.LastHeader("ce_" + watermarkAttribute)
 		for _, w := range progress.ParseWatermarks(string(text)) {
 			t, isLost, err := ends.truncationOf(ctx, &w)
 			if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/services/framework"
 )
 
 // recoverWithout takes the node back to before some work, except for the topic jobs. That is what a
@@ -106,5 +107,29 @@ func TestConfirmationSettlesOnlyTheReportedLoss(t *testing.T) {
 
 		f.recoverWithout(func() { f.work(3) })
 		f.wantLost(6, 9)
+	})
+}
+
+func TestLostInputThatOnlyStartedATimer(t *testing.T) {
+	c := framework.NewEntity[job]("jobs")
+	expiry := framework.NewTimer(c, "expiry", func(*framework.Decider, job, struct{}) error { return nil })
+	framework.Event(c, "asked", func(s *job, _ jobAsked) { s.Asked++ })
+	framework.On(c, "requests", "", nil, func(d *framework.Decider, _ job, _ jobAsked) error {
+		expiry.Start(d, d.Now().Add(time.Hour), struct{}{})
+		return nil
+	})
+	withFleet(t, func(t *testing.T, f *fleet) {
+		lostAfter := func(requests int) int {
+			i := f.run(c, vfs.NewMem())
+			defer i.stop()
+			f.ask(requests)
+			time.Sleep(10 * time.Second)
+			return i.Status(t.Context()).LostInputStreams
+		}
+		lostAfter(1)
+		f.recoverWithout(func() { lostAfter(2) })
+		if got := lostAfter(1); got != 2 {
+			t.Errorf("the status has %d streams, want 2", got)
+		}
 	})
 }
