@@ -47,16 +47,12 @@ func upgradeService(t *testing.T, release string) {
 	if err != nil || !strings.HasPrefix(string(plan), "lots: safe\ninvoices: safe\n") || !strings.HasSuffix(string(plan), "rollback: works\n") {
 		t.Errorf("the plan of the unchanged program is %s: %v", plan, err)
 	}
-	// The old release ignores what the events record about calls, so it is no safe way back from another fold.
-	expectRollback := func(want string) {
-		t.Helper()
-		command := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1))
-		command.Env = append(process.Environment(), "CHANGE=version")
-		if plan, err := command.CombinedOutput(); release == oldRelease && (err != nil || !strings.Contains(string(plan), "rollback: "+want)) {
-			t.Errorf("the plan of another fold is %s: %v", plan, err)
-		}
+	// The previous release reads what the events record about calls, so it is a safe way back from another fold.
+	command := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1))
+	command.Env = append(process.Environment(), "CHANGE=version")
+	if plan, err := command.CombinedOutput(); release == oldRelease && (err != nil || !strings.Contains(string(plan), "rollback: works")) {
+		t.Errorf("the plan of another fold is %s: %v", plan, err)
 	}
-	expectRollback("limited")
 	for change, remedy := range map[string]string{"billing": "RenamedFrom", "debit": "RenameCall", "won": "RenameEvent", "cents": `json:"Price"`} {
 		first.launch(young, change)
 		n.Eventually("the rejection of "+change, func(context.Context) error {
@@ -70,7 +66,6 @@ func upgradeService(t *testing.T, release string) {
 	if said := first.output.Tail(100); strings.Contains(said, "folded again") {
 		t.Errorf("the unchanged program has given up its state: %s", said)
 	}
-	expectRollback("works")
 
 	// The old release starts on the new records, and folds an event without its added member.
 	second.start(old, "")
@@ -105,8 +100,8 @@ func buildAuction(t *testing.T, tree string) string {
 	return buildService(t, "auction", tree)
 }
 
-// buildService compiles a program of testdata with the framework in a source tree.
-func buildService(t *testing.T, name, tree string) string {
+// buildService compiles a program of testdata with the framework in a source tree. files are those besides main.go.
+func buildService(t *testing.T, name, tree string, files ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("testdata/"+name)); err != nil {
@@ -114,6 +109,9 @@ func buildService(t *testing.T, name, tree string) string {
 	}
 	program := filepath.Join(dir, name)
 	build := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-tags=grpcnotrace,minimal", "-o", program, filepath.Join(dir, "main.go"))
+	for _, file := range files {
+		build.Args = append(build.Args, filepath.Join(dir, file))
+	}
 	build.Dir, build.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build %s in %s: %v\n%s", name, tree, err, out)
