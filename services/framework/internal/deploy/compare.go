@@ -101,6 +101,7 @@ func Compare(p Program) []Findings {
 			if len(c.findings) == 0 { // Otherwise the past is that of another component.
 				c.comparePast()
 				c.compareMovedCalls(p)
+				c.compareMovedOutbox(p)
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
 				c.reportNew(p)

@@ -63,7 +63,7 @@ func (c *comparison) reportNew(p Program) {
 
 // MayRepeatCalls reports whether the component is a new entity with calls and past inputs.
 func (c Component) MayRepeatCalls() bool {
-	return c.isNew() && len(c.Release.Calls) > 0 && slices.ContainsFunc(c.Release.Reads, func(r Read) bool { return c.Records[r.Topic] > 0 })
+	return c.isNew() && len(c.Release.allCalls()) > 0 && slices.ContainsFunc(c.Release.Reads, func(r Read) bool { return c.Records[r.Topic] > 0 })
 }
 
 // continues reports whether d has all event types, reactions and calls of an entity that has some of each.
@@ -72,7 +72,7 @@ func (d Description) continues(old Description) bool {
 		_, kept := d.read(r.Input)
 		return !kept && r.Topic != old.Topic // An entity's own topic is renamed with it.
 	}
-	return includes(d.Events, old.Events) && includes(d.Calls, old.Calls) && len(old.Reads) > 0 && !slices.ContainsFunc(old.Reads, isGone)
+	return includes(d.Events, old.Events) && includes(d.allCalls(), old.allCalls()) && len(old.Reads) > 0 && !slices.ContainsFunc(old.Reads, isGone)
 }
 
 // includes reports whether part has names, and whole has all of them.

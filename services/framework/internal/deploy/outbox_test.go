@@ -1,0 +1,42 @@
+package deploy
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A new entity decides on all past inputs, so its handlers would start the calls that another entity has made.
+func TestStartedCallsAreNotRepeatedByANewEntity(t *testing.T) {
+	entity := func(name, event string, effects ...string) Description {
+		d := Description{
+			Name: name, Topic: name, Rows: "rows", Events: map[string]Event{event: {}}, Outbox: map[string]string{},
+			Reads: []Read{{Input: Input{"orders", "placed"}}},
+		}
+		for _, effect := range effects {
+			d.Outbox[effect] = "{}"
+		}
+		return d
+	}
+	old, late := entity("billing", "billed", "call:charge"), entity("payments", "paid", "call:charge")
+	late.Reads[0].Start = new(time.Now())
+	for i, test := range []struct {
+		added, other Description
+		want         string
+	}{
+		{entity("invoices", "billed", "call:charge"), old, `RenamedFrom("billing")`},
+		{entity("payments", "paid", "call:charge"), entity("billing", "billed"), "StartAt"},
+		{entity("payments", "paid", "call:charge"), old, ""},
+		{entity("payments", "paid", "call:mail"), entity("billing", "billed"), ""},
+		{late, entity("billing", "billed"), ""},
+	} {
+		findings := Compare(Program{
+			Components: []Component{{Release: test.added, Records: map[string]int64{"orders": 1}}},
+			Outsiders:  func() []Component { return []Component{{Release: test.other, Past: []Description{old, test.other}}} },
+		})[0]
+		if (findings.Verdict() == Rejected) != (test.want != "") || !strings.Contains(fmt.Sprint(findings), test.want) {
+			t.Errorf("case %d: the findings are %v, want %q", i, findings, test.want)
+		}
+	}
+}
