@@ -3,24 +3,26 @@ package framework
 import (
 	"sync"
 	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 )
 
 // A backlog has the streams for which a worker has a call to make. It holds no intents, because an
 // intent may be out of date by the time that a slot is free.
 type backlog struct {
-	mu      sync.Mutex           // guards all below
-	touched map[string]struct{}  // streams whose state has changed since the worker looked at it
-	since   map[string]time.Time // when each pending call was found
-	queue   []string             // streams that wait for a first attempt, oldest first
-	busy    map[string]bool      // streams with a call in flight, or an outcome that is not folded
-	retries map[string]retryTime // streams whose last call had no outcome
-	queued  map[string]int       // the calls of NewCall that wait for a stream's first one; has no zeros
+	mu      sync.Mutex              // guards all below
+	touched map[string]struct{}     // streams whose state has changed since the worker looked at it
+	since   map[string]time.Time    // when each pending call was found
+	queue   []string                // streams that wait for a first attempt, oldest first
+	busy    map[string]bool         // streams with a call in flight, or an outcome that is not folded
+	retries map[string]retryTime    // streams whose last call had no outcome
+	queues  map[string]outbox.Queue // of the streams in since, if the calls are those of NewCall
 }
 
 func newBacklog() *backlog {
 	return &backlog{
 		touched: map[string]struct{}{}, since: map[string]time.Time{}, busy: map[string]bool{}, retries: map[string]retryTime{},
-		queued: map[string]int{},
+		queues: map[string]outbox.Queue{},
 	}
 }
 
@@ -52,21 +54,30 @@ func (b *backlog) set(stream string, pending bool, now time.Time) {
 	switch _, known := b.since[stream]; {
 	case b.busy[stream]:
 	case !pending:
-		delete(b.since, stream)
-		delete(b.retries, stream)
+		b.remove(stream)
 	case !known:
 		b.since[stream], b.queue = now, append(b.queue, stream)
 	}
 }
 
-func (b *backlog) setQueued(stream string, count int) {
+// remove forgets a stream's call. The caller holds mu.
+func (b *backlog) remove(stream string) {
+	delete(b.since, stream)
+	delete(b.retries, stream)
+	delete(b.queues, stream)
+}
+
+// setQueue records a stream's calls of a NewCall. The successor of a cancelled call does not inherit its delay.
+func (b *backlog) setQueue(stream string, queue outbox.Queue) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if count == 0 {
-		delete(b.queued, stream)
-	} else {
-		b.queued[stream] = count
+	if b.busy[stream] { // end touches it again.
+		return
 	}
+	if before, known := b.queues[stream]; known && before.First != queue.First {
+		b.remove(stream)
+	}
+	b.queues[stream] = queue
 }
 
 // keepOnly removes the streams that a full scan has not found.
@@ -75,8 +86,7 @@ func (b *backlog) keepOnly(found map[string]bool) {
 	defer b.mu.Unlock()
 	for stream := range b.since {
 		if !found[stream] && !b.busy[stream] {
-			delete(b.since, stream)
-			delete(b.retries, stream)
+			b.remove(stream)
 		}
 	}
 }
@@ -128,8 +138,7 @@ func (b *backlog) end(stream string, retry, outage bool, now time.Time) {
 	delete(b.busy, stream)
 	b.touched[stream] = struct{}{}
 	if !retry {
-		delete(b.since, stream)
-		delete(b.retries, stream)
+		b.remove(stream)
 		return
 	}
 	backoff := min(max(2*b.retries[stream].backoff, minCallBackoff), maxCallBackoff)
@@ -158,7 +167,7 @@ func (b *backlog) addTo(status *Status, now time.Time) {
 	defer b.mu.Unlock()
 	status.PendingCalls += int64(len(b.since))
 	for stream, since := range b.since {
-		status.PendingCalls += int64(b.queued[stream])
+		status.PendingCalls += int64(max(0, b.queues[stream].Length-1))
 		status.PendingSeconds = max(status.PendingSeconds, now.Sub(since).Seconds())
 	}
 	if stream, found := b.head(); found {

@@ -44,18 +44,14 @@ func (w *worker) findCalls() error {
 func (w *worker) isToCall(tx *state.Tx, stream string, pending bool) bool {
 	delete(w.unversioned.streams, stream)
 	pending = pending && w.isWarm(stream) && w.core.mayCall(stream)
-	if w.effect.queuedOf != nil {
-		queued := 0
-		if pending {
-			queued = w.effect.queuedOf(tx, stream)
-		}
-		w.backlog.setQueued(stream, queued)
-	}
 	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
 		return false
 	}
 	delete(w.others, stream)
+	if pending && w.effect.queueOf != nil {
+		w.backlog.setQueue(stream, w.effect.queueOf(tx, stream))
+	}
 	return pending && !w.isUnversioned(tx, stream)
 }
 

@@ -108,7 +108,7 @@ func (w *worker) storedEffect() string {
 
 // unrecordedWriter returns "" for a NewCall, a KeyedByStream call and a plain Effect, whose keys do not depend on a fold.
 func (w *worker) unrecordedWriter(tx *state.Tx, stream string) string {
-	if !w.effect.ownIDs || w.effect.queuedOf != nil {
+	if !w.effect.ownIDs || w.effect.queueOf != nil {
 		return ""
 	}
 	return unrecordedWriter(tx, stream, w.storedEffect())

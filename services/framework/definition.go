@@ -203,8 +203,8 @@ type Effect struct {
 	ownIDs bool
 	// pendingOf, if set, returns the intent of one stream, which only that stream's events change.
 	pendingOf func(tx *state.Tx, stream string) (Intent, bool)
-	// queuedOf is set for a NewCall. It returns the number of a stream's calls that wait for its intent.
-	queuedOf func(tx *state.Tx, stream string) int
+	// queueOf is set for a NewCall. It returns a stream's pending calls, the first of which is its intent.
+	queueOf func(tx *state.Tx, stream string) outbox.Queue
 	// withKeys returns a Call that decrypts its request with the keys.
 	withKeys    func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
 	withSender  func(send any) (Effect, error)

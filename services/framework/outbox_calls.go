@@ -45,7 +45,7 @@ func NewCall[S, Q, R any](c *Entity[S], name string, send func(ctx context.Conte
 	if effect.Name != "" || effect.Pending != nil || effect.Call != nil || !effect.ownIDs {
 		mistake("call %q may tune only the limits of its Effect; in place of KeyedByStream, put the stream's id into the request", name)
 	}
-	effect.Name, effect.Pending, effect.pendingOf, effect.queuedOf = name, n.firstCalls, n.firstCall, n.queued
+	effect.Name, effect.Pending, effect.pendingOf, effect.queueOf = name, n.firstCalls, n.firstCall, n.queue
 	c.outbox.calls = append(c.outbox.calls, outboxCall[S]{
 		outboxName: n, effect: sendingFromOutbox(effect, marking, send),
 		handle: func(d *Decider, s S, r callResponse) error {
@@ -132,9 +132,9 @@ func (n *outboxName) firstCall(tx *state.Tx, stream string) (Intent, bool) {
 	return intentOfKey(tx, stream, queue.First), true
 }
 
-func (n *outboxName) queued(tx *state.Tx, stream string) int {
+func (n *outboxName) queue(tx *state.Tx, stream string) outbox.Queue {
 	queue, _ := outbox.QueueOf(tx, n.stored(), stream)
-	return max(0, queue.Length-1)
+	return queue
 }
 
 func intentOfKey(tx *state.Tx, stream, key string) Intent {

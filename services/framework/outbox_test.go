@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -185,6 +186,59 @@ func TestDroppedEventsLeaveTheirCalls(t *testing.T) {
 		g.must(err)
 		g.must(g.deploy(1, g.release(gymRelease{}), false))
 		g.expectNoFaults(1)
+	})
+}
+
+func TestCallAfterACancelledOneIsSentAtOnce(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.losesResponses.Store(true)
+		g.must(g.deploy(0, g.release(gymRelease{}), false))
+		g.command(0, "a", "visit", nil)
+		g.command(0, "a", "visit", nil)
+		g.awaitStatus(0, func(s Status) bool { return strings.Contains(s.Detail, `several attempts, the oldest in stream "a"`) })
+		before := len(g.sent())
+		g.command(0, "a", "cancel", 0)
+		if time.Sleep(time.Second); before != 1 || len(g.sent()) != 2 {
+			g.t.Errorf("%d calls were sent before the cancellation, and %d after it", before, len(g.sent()))
+		}
+		g.must(g.deploy(1, g.release(gymRelease{}), false))
+		g.expectNoFaults(2)
+	})
+}
+
+func TestRefusalEndsATimerAndIsListed(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.must(g.deploy(0, g.release(gymRelease{declare: func(c *Entity[gymMember]) {
+			expire := NewTimer(c, "expire", func(*Decider, gymMember, struct{}) error { return Refuse("too late") })
+			Command(c, "join", func(d *Decider, _ gymMember, _ struct{}) error { expire.Start(d, d.Now(), struct{}{}); return nil })
+		}}), false))
+		g.command(0, "a", "join", nil)
+		g.awaitStatus(0, func(s Status) bool { return s.Aside == 1 })
+		g.expectPlan(g.release(gymRelease{}), "status 0")
+	})
+}
+
+// The loops continue the trace of an intent's cause, and link to that of a timer's input.
+func TestStartsKeepTheTraceOfTheirDecision(t *testing.T) {
+	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+	withGym(t, func(g *gym) {
+		c := gymRelease{}.component(g.send)
+		core := NewCore(c.Definition(), state.NewScratch())
+		in, err := c.NewCommand("visit", "a", "command", nil)
+		g.must(err)
+		in.TraceParent = trace
+		draft, err := core.Decide("a", []Input{{StoredEvent: in}}, time.Now())
+		g.must(errors.Join(err, g.deploy(0, g.release(withoutOutbox), false)))
+		_, err = g.log.Stream("gym", "a").Append(g.t.Context(), draft.Expected, draft.Events...)
+		g.must(err)
+		fold := func(records []client.Record, _ int64) error { return core.Fold(records) }
+		g.must(g.log.Stream("gym", "a").Replay(g.t.Context(), client.StreamReplay{Current: true, Visit: fold}))
+		tx := core.database.Begin()
+		defer tx.Discard()
+		call, timer := core.definition.Effects[0].Pending(tx, "", 1)[0].Cause, slices.Collect(core.Timers(tx))[0]
+		if call.TraceParent != trace || call.Correlation != "command" || timer.TraceParent != trace || timer.Correlation != "command" {
+			g.t.Errorf("the call has the cause %+v, and the timer is %+v", call, timer)
+		}
 	})
 }
 

@@ -359,7 +359,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 			appended.FirstVersion += n
 			appended.FirstOffset += n
 		}
-		if in := inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
+		if in := inputs[i]; verdict.Refusal != "" && (!tasks[i].isCommand() || verdict.Events > 0) { // a command's caller gets the reason, but a timer that has ended has none
 			if in.Time.IsZero() {
 				in.Time = w.now().UTC()
 			}

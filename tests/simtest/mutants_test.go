@@ -45,6 +45,12 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
 	{
+		name: "services: the end of a call loses the calls behind it", file: "services/framework/internal/outbox/rows.go",
+		from: "if e.Previous == \"\" && e.Next == \"\" {",
+		to:   "if e.Previous == \"\" {",
+		test: "./services/framework TestRandomReleasesSendEachStartedCallWithOneKeyAndRequest",
+	},
+	{
 		name: "services: Trust forgets the inputs before it", file: "services/framework/causes.go",
 		from: "found || in.record == nil || in.Foreign {",
 		to:   "in != nil {",
