@@ -8,6 +8,10 @@ import (
 	"github.com/stela-db/stela/internal/network"
 )
 
+// CheckedFile is an empty file in each data directory that 'stela serve' has begun since release 0.7.0.
+// That command rejects unsafe settings at every start with such a directory.
+const CheckedFile = "checked"
+
 // Exposure says how other machines could use a node without TLS or without a login, and which flags of
 // 'stela serve' prevent that. Both are empty if they cannot, or with Insecure. A node logs it as a warning.
 func (c Config) Exposure() (problem, flags string) {

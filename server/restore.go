@@ -123,7 +123,7 @@ func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
 	if errors.Is(err, iofs.ErrNotExist) || replication.IsEmptiedBySetAside(names) {
 		return nil, nil
 	}
-	harmless := []string{"lost+found", "LOCK", "restoring.new"} // of a new file system, or of a restore that was killed at once
+	harmless := []string{"lost+found", "LOCK", CheckedFile, "restoring.new"} // of a new file system, a failed start, or a restore that was killed at once
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(harmless, name) }) {
 		return nil, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir)
 	}

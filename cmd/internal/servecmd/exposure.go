@@ -12,14 +12,14 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/server"
 )
 
-// checkExposure refuses to start a node with a new data directory that other machines can reach without TLS or without a login. A node
-// with data starts as it did before there was TLS, and logs a warning.
+// checkExposure refuses to start a node that other machines can reach without TLS or without a login.
 func checkExposure(config server.Config) error {
 	problem, flags := config.Exposure()
-	if problem == "" || !IsNewDirectory(config.Data) {
+	if problem == "" || isExempt(config.Data) {
 		return nil
 	}
 	advice := "add " + flags
@@ -31,6 +31,26 @@ func checkExposure(config server.Config) error {
 		advice = "add --secure, which sets up both"
 	}
 	return command.WithHint(errors.New(problem), "%s; or add --insecure to let everybody do everything", advice)
+}
+
+// isExempt reports whether a release before 0.7.0 has created a data directory. Its node may have always run
+// with unsafe settings, so it only logs a warning about them, and an upgrade does not stop it.
+func isExempt(folder string) bool {
+	_, err := os.Stat(filepath.Join(folder, server.CheckedFile))
+	return errors.Is(err, fs.ErrNotExist) && !IsNewDirectory(folder)
+}
+
+// markChecked keeps a new data directory from becoming exempt. It must precede the node's first start.
+func markChecked(folder string) error {
+	if !IsNewDirectory(folder) {
+		return nil
+	}
+	private.AdoptEmpty(folder) // With the mark, it is no longer empty.
+	if err := os.MkdirAll(folder, private.DirMode); err != nil {
+		return err
+	}
+	// The node syncs the directory when it stores its identity.
+	return os.WriteFile(filepath.Join(folder, server.CheckedFile), nil, private.FileMode)
 }
 
 // IsNewDirectory reports whether no node has started with a data directory yet.

@@ -43,10 +43,9 @@ func (c *serve) applySecure(cmd *cobra.Command) error {
 	return nil
 }
 
-// checkTokenScope refuses to start a new node that accepts tokens of any issuer or audience. A node
-// that already has data starts, and logs a warning.
+// checkTokenScope refuses to start a node that accepts tokens of any issuer or audience.
 func checkTokenScope(config server.Config) error {
-	if err := config.CheckTokenScope(); err != nil && IsNewDirectory(config.Data) {
+	if err := config.CheckTokenScope(); err != nil && !isExempt(config.Data) {
 		return command.WithHint(err, "use -c NAME=VALUE with the values of the claims iss and aud in your provider's tokens")
 	}
 	return nil
@@ -173,7 +172,7 @@ func firstAddress(listeners map[string]string) string {
 	return address
 }
 
-// protect prepares certificates for the nodes and for asking them, with --secure. Without it, it refuses to open a new cluster to
+// protect prepares certificates for the nodes and for asking them, with --secure. Without it, it refuses to open the cluster to
 // other machines.
 func (l *localCluster) protect(g *cli.Globals) (err error) {
 	if l.secure && l.insecure {
@@ -196,7 +195,7 @@ func (l *localCluster) protect(g *cli.Globals) (err error) {
 		l.Extra = append([]string{"--certs", l.certs, "--auth", "required"}, l.Extra...)
 	} else if l.insecure {
 		l.Extra = append([]string{"--insecure"}, l.Extra...)
-	} else if len(l.Extra) == 0 && !network.IsLoopback(l.Kafka(1)) && IsNewDirectory(l.Directory(1)) {
+	} else if len(l.Extra) == 0 && !network.IsLoopback(l.Kafka(1)) && !isExempt(l.Directory(1)) {
 		return command.WithHint(fmt.Errorf("other machines can reach %s, and TLS and a login are not required", l.Host),
 			"add --secure, which sets up both, or --insecure to let everybody do everything")
 	}
