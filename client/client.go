@@ -172,6 +172,7 @@ type Client struct {
 	httpNode      atomic.Uint32  // index into config.HTTP (modulo its length) of the node to use; advanced when a node fails
 
 	clusterID atomic.Pointer[string] // as the brokers last reported it
+	brokers   *brokerCheck
 	histories histories
 	streams   streamCache
 
@@ -191,6 +192,7 @@ func New(config Config) (*Client, error) {
 	if len(config.Brokers) > 0 || len(config.HTTP) == 0 {
 		c.kafkaAppender = &kafkaAppender{client: c}
 	}
+	c.brokers = newBrokerCheck(config)
 	c.httpClient, c.scheme = config.HTTPClient()
 	return c, nil
 }
@@ -218,6 +220,7 @@ func (c *Client) kafka(options ...kgo.Opt) (*kgo.Client, error) {
 		return nil, fmt.Errorf("open kafka client: %w", err)
 	}
 	all = append(all,
+		kgo.Dialer(c.brokers.dial),
 		kgo.DisableClientMetrics(),
 		// By default franz-go caches metadata, and errors in it, for 5 s: too long for a topic that was just created
 		// and for a leader that has changed.

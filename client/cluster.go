@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ var ErrOtherCluster = errors.New("the HTTP address and the brokers belong to dif
 // clusterHeader names the cluster that a request is for. Nodes of other clusters respond with 421.
 const clusterHeader = "Stela-Cluster"
 
-// checkTimeout is how long CheckCluster waits for one HTTP address.
+// checkTimeout is how long a check of the cluster waits for an address that may be down.
 const checkTimeout = 3 * time.Second
 
 // ClusterID returns the ID of the brokers' cluster. It asks them only once; Ping and TopicIDs refresh
@@ -31,15 +32,30 @@ func (c *Client) ClusterID(ctx context.Context) (string, error) {
 	return c.fetchClusterID(ctx)
 }
 
-func (c *Client) fetchClusterID(ctx context.Context) (string, error) {
+func (c *Client) fetchClusterID(ctx context.Context) (id string, err error) {
 	// The shared clients retry when a node closes the connection, which would hide a missing login.
-	options, err := c.config.KafkaOptions()
+	err = c.config.askClusterIDs(ctx, c.config.Brokers, func(reported string) bool {
+		id = reported
+		return true
+	})
 	if err != nil {
-		return "", err
+		return "", fmt.Errorf("ask the brokers at %s for their cluster: %w", strings.Join(c.config.Brokers, ","), err)
 	}
-	k, err := kgo.NewClient(append(options, kgo.DisableClientMetrics())...)
+	c.clusterID.Store(&id)
+	return id, nil
+}
+
+// askClusterIDs passes the ID that each broker reports to isFinal, until that returns true. Otherwise it
+// returns the last broker's error, if any.
+func (c Config) askClusterIDs(ctx context.Context, brokers []string, isFinal func(id string) bool, extra ...kgo.Opt) error {
+	c.Brokers, c.SameCluster = brokers, false
+	options, err := c.KafkaOptions()
 	if err != nil {
-		return "", fmt.Errorf("open kafka client: %w", err)
+		return err
+	}
+	k, err := kgo.NewClient(slices.Concat(options, extra, []kgo.Opt{kgo.DisableClientMetrics()})...)
+	if err != nil {
+		return fmt.Errorf("open kafka client: %w", err)
 	}
 	defer k.Close()
 	// All brokers are asked at once, because a frozen one would use up the caller's time.
@@ -53,13 +69,14 @@ func (c *Client) fetchClusterID(ctx context.Context) (string, error) {
 		}()
 	}
 	for range seeds {
-		if id := <-ids; id != "" {
-			c.clusterID.Store(&id)
-			return id, nil
+		if id := <-ids; id != "" && isFinal(id) {
+			return nil
 		}
 	}
-	return "", fmt.Errorf("ask the brokers at %s for their cluster: %w", strings.Join(c.config.Brokers, ","), failures[len(seeds)-1])
+	return failures[len(seeds)-1]
 }
+
+var errNotFormed = errors.New("the cluster has not formed yet")
 
 func askClusterID(ctx context.Context, broker *kgo.Broker) (string, error) {
 	request := kmsg.NewPtrMetadataRequest()
@@ -69,7 +86,7 @@ func askClusterID(ctx context.Context, broker *kgo.Broker) (string, error) {
 		return "", err
 	}
 	if response.ClusterID == nil || *response.ClusterID == "" {
-		return "", errors.New("the cluster has not formed yet")
+		return "", errNotFormed
 	}
 	return *response.ClusterID, nil
 }

@@ -106,13 +106,19 @@ func (c *Config) dialTLS(ctx context.Context, protocol, address string) (net.Con
 	}, cmp.Or(c.Security.TLS, &tls.Config{MinVersion: tls.VersionTLS12}))
 }
 
-// KafkaOptions returns the options with which franz-go connects as this configuration says.
+// KafkaOptions returns the options with which franz-go connects as this configuration says. With SameCluster,
+// it refuses brokers of another cluster, as a Client always does; see ErrForeignBroker.
 func (c Config) KafkaOptions() ([]kgo.Opt, error) {
 	if err := c.checkListenerNames(); err != nil {
 		return nil, err
 	}
+	checks := c.SameCluster // Without it, the caller may add a login or seeds, which the check would lack.
 	c = c.withDefaults()
-	options := []kgo.Opt{kgo.SeedBrokers(c.Brokers...), kgo.ClientID(c.ClientID), kgo.Dialer(c.dial)}
+	dial := c.dial
+	if checks {
+		dial = newBrokerCheck(c).dial
+	}
+	options := []kgo.Opt{kgo.SeedBrokers(c.Brokers...), kgo.ClientID(c.ClientID), kgo.Dialer(dial)}
 	login, err := c.Security.sasl()
 	if err != nil {
 		return nil, err

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,6 +22,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/queuecmd"
 	"github.com/stela-db/stela/cmd/internal/streamcmd"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/server"
 )
 
 func TestAddressesOfTwoClusters(t *testing.T) {
@@ -135,4 +138,67 @@ func TestBrokersWithoutTheirHTTPAddress(t *testing.T) {
 			t.Errorf("%s %s: got %v", cmd.Name(), line, err)
 		}
 	}
+}
+
+// The listener "mapped" stands for a container's published port. It advertises the address of another cluster.
+func TestAdvertisedAddressOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	other, named, mapped := newTestCluster(t, 1), newTestCluster(t, 1), testport.Address(t)
+	named.Flags = append(named.Flags, "--kafka", "mapped://"+mapped+","+other.Kafka(1))
+	for _, c := range []*testCluster{other, named} {
+		c.StartAll()
+		runSteps(t, c, []commandStep{{line: "topic create t -c eventstore.enable=true"}, {line: "stream append t k -d 1"}})
+	}
+	for _, line := range []string{
+		"topic delete t", "topic create u", "topic alter t -c retention.ms=1", "produce t", "consume t", "replay t",
+		"kafka-topics.sh --delete --topic t --bootstrap-server " + mapped,
+	} {
+		args := strings.Fields(line)
+		if !strings.HasPrefix(line, "kafka-") {
+			args = append(args, "-b", mapped, "--http", named.HTTP(1))
+		}
+		if _, problems, status := stela(t, "", args...); status == 0 || !strings.Contains(problems, other.Kafka(1)+", but a node of another cluster") {
+			t.Errorf("%s: status %d, %s", line, status, problems)
+		}
+	}
+	mustStela(t, "", "stream", "append", "t", "k", "-d", "2", "-b", mapped, "--http", named.HTTP(1)) // It can use HTTP instead.
+	runSteps(t, other, []commandStep{{line: "replay t -q --count", out: []string{"1\n"}}, {line: "topic describe u", fails: "u"}})
+}
+
+// No machine has the address 192.0.2.1, so a node that passes the check still serves nothing.
+func TestLaterStartsAreChecked(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	c.StopAll()
+	serve := func(flags string) []string {
+		return append([]string{"serve", "--data", c.Directory(1), "--http", c.HTTP(1)}, strings.Fields(flags)...)
+	}
+	const open = "--kafka 192.0.2.1:9092"
+	checkCommandFails(t, serve(open), "other machines can reach kafka", "add --secure")
+	checkCommandFails(t, serve(open+" --insecure"), "address not found")
+	checkCommandFails(t, serve(open), "add --secure")
+	checkCommandFails(t, serve(open+" --auth required -c sasl.oauthbearer.jwks.endpoint.url=file:///keys --insecure"), "iss and aud")
+
+	if err := os.Remove(filepath.Join(c.Directory(1), server.CheckedFile)); err != nil { // as in a directory of an earlier release
+		t.Fatal(err)
+	}
+	for range 2 {
+		checkCommandFails(t, serve(open), "address not found")
+	}
+}
+
+// A command that names a mapped port must not go on with the nodes' own addresses in another cluster.
+func TestNodeAddressesOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	other := newTestCluster(t, 1)
+	other.StartAll()
+	mapped := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/cluster" {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+		fmt.Fprintf(w, `{"cluster": "mapped", "node": 1, "nodes": [{"node": 2, "http": %q}]}`, other.HTTP(1))
+	}))
+	defer mapped.Close()
+	checkCommandFails(t, []string{"cluster", "resume", "1", "--http", mapped.Listener.Addr().String()}, "no leader")
 }

@@ -26,6 +26,8 @@ type NodeAPI struct {
 	web    *http.Client
 	scheme string
 	Named  []string // the addresses of --http
+
+	cluster string // Once it is set, nodes of other clusters reject all requests.
 }
 
 // NodeAPI returns a client of the nodes. The caller closes it.
@@ -62,6 +64,9 @@ func (a *NodeAPI) send(ctx context.Context, method, address, path string) (*http
 
 // Do is send for any request.
 func (a *NodeAPI) Do(request *http.Request) (*http.Response, error) {
+	if a.cluster != "" {
+		request.Header.Set("Stela-Cluster", a.cluster)
+	}
 	response, err := a.web.Do(request)
 	if err != nil || response.StatusCode < http.StatusMultipleChoices {
 		return response, err
@@ -81,12 +86,15 @@ func (a *NodeAPI) Do(request *http.Request) (*http.Response, error) {
 // SendToAny is like send, and tries the named nodes until one gives a response that the others would repeat.
 func (a *NodeAPI) SendToAny(ctx context.Context, method, path string) (response *http.Response, err error) {
 	for _, address := range a.Named {
+		earlier := err
 		response, err = a.send(ctx, method, address, path)
 		status, responded := errors.AsType[*client.StatusError](err)
 		switch {
 		case err == nil:
 			return response, nil
 		case !responded || status.Status == http.StatusServiceUnavailable:
+		case status.Status == http.StatusMisdirectedRequest:
+			err = cmp.Or(earlier, err)
 		case status.Kind == "no-route":
 			return nil, fmt.Errorf("the node at %s runs an older release; finish the upgrade", address)
 		case status.Kind == "change-refused" || status.Kind == "unknown-node":
@@ -194,6 +202,7 @@ func (a *NodeAPI) AddOtherNodes(ctx context.Context, changed int32) (int32, erro
 	if err := a.Call(ctx, http.MethodGet, "/v1/cluster", &cluster); err != nil {
 		return 0, err
 	}
+	a.cluster = cluster.Cluster // Behind a mapped port, the nodes' own addresses may lead to another cluster.
 	for _, n := range cluster.Nodes {
 		if _, web := n.Addresses(a.Named[0]); n.Node != changed && web != "" {
 			a.Named = append(a.Named, web)

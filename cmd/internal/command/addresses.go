@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -46,8 +47,8 @@ func (l *Login) HTTPAddress(flag, text string) (string, error) {
 
 const advertisedHint = "advertise an address that clients can reach: stela serve --kafka LISTEN-ADDRESS,ADVERTISED-ADDRESS"
 
-// CheckAdvertised returns an error if none of the addresses that the nodes advertise can be dialed.
-// A client would otherwise retry them silently until it times out.
+// CheckAdvertised returns an error if none of the addresses that the nodes advertise can be dialed, or if
+// one leads to another cluster. A client would otherwise retry them silently until it times out.
 func CheckAdvertised(ctx context.Context, cl *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
 	defer cancel()
@@ -61,7 +62,11 @@ func CheckAdvertised(ctx context.Context, cl *kgo.Client) error {
 	}
 	var causes []string
 	for range brokers {
-		failure := dialError(<-results)
+		err := <-results
+		if errors.Is(err, client.ErrForeignBroker) {
+			return err
+		}
+		failure := dialError(err)
 		if failure == nil {
 			return nil
 		}
@@ -85,7 +90,7 @@ func dialError(err error) error {
 const unreachableAfter = 5 * time.Second
 
 // An AddressWarning is a hook for Kafka clients. It prints one warning for each advertised address
-// that stays unreachable.
+// that stays unreachable or leads to another cluster.
 type AddressWarning struct {
 	out io.Writer
 
@@ -105,14 +110,17 @@ func (w *AddressWarning) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Durat
 	defer w.mu.Unlock()
 	address := BrokerAddress(broker.Host, broker.Port)
 	since, failing := w.since[address]
-	switch err = dialError(err); {
+	switch {
 	case broker.NodeID < 0: // The user named this address.
-	case err == nil:
+	case dialError(err) == nil && !errors.Is(err, client.ErrForeignBroker):
 		delete(w.since, address)
 	case !failing:
 		w.since[address] = time.Now()
 	case time.Since(since) >= unreachableAfter && !w.warned[address]:
 		w.warned[address] = true
-		fmt.Fprintf(w.out, "warning: node %d advertises %s, which cannot be reached (%v); if the node is running, %s\n", broker.NodeID, address, err, advertisedHint)
+		if failure := dialError(err); failure != nil {
+			err = fmt.Errorf("node %d advertises %s, which cannot be reached (%w); if the node is running, %s", broker.NodeID, address, failure, advertisedHint)
+		}
+		fmt.Fprintf(w.out, "warning: %v\n", err)
 	}
 }

@@ -99,7 +99,7 @@ func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo
 
 // ping returns a client once a broker has responded to it.
 func ping(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
-	config.Dial = (&network.Dialer{Timeout: DialTimeout}).DialContext
+	config.Dial, config.SameCluster = (&network.Dialer{Timeout: DialTimeout}).DialContext, true
 	all, err := config.KafkaOptions()
 	if err != nil {
 		return nil, Usage(err)
