@@ -10,11 +10,11 @@ import (
 
 const day = 24 * time.Hour
 
-// watchCertificate shows until when the node's certificate is valid, and warns in time.
+// watchCertificate shows until when the node's certificate and its chain are valid, and warns in time.
 func (s *Server) watchCertificate(own *certs.Certificates) {
 	expiry := metrics.NewDesc(metrics.KindGauge, "stela_tls_certificate_expiry_timestamp_seconds",
-		"When the node's certificate expires, in Unix time; only with TLS.")
-	s.registry.Observe(func(tell metrics.Emit) { tell(expiry, float64(own.Own().NotAfter.Unix())) })
+		"When the node's certificate or a CA in its chain expires, in Unix time; only with TLS.")
+	s.registry.Observe(func(tell metrics.Emit) { tell(expiry, float64(own.FirstToExpire().NotAfter.Unix())) })
 
 	closed := make(chan struct{})
 	s.addCloser("watch of the certificate", func() error {
@@ -27,9 +27,9 @@ func (s *Server) watchCertificate(own *certs.Certificates) {
 		defer ticker.Stop()
 		var warned expiryWarnings
 		for {
-			if certificate := own.Own(); warned.due(certificate, time.Now()) {
+			if certificate := own.FirstToExpire(); warned.due(certificate, time.Now()) {
 				s.logger.Warn("the certificate of this node expires: replace it, for example with 'stela cert'; a restart is not necessary",
-					"expires", certificate.NotAfter, "certs", s.config.Certs)
+					"subject", certificate.Subject.String(), "expires", certificate.NotAfter, "certs", s.config.Certs)
 			}
 			select {
 			case <-closed:
@@ -38,6 +38,14 @@ func (s *Server) watchCertificate(own *certs.Certificates) {
 			}
 		}
 	})
+}
+
+// firstToExpire returns the certificate that limits the node's chain, or nil without TLS.
+func (s *Server) firstToExpire() *x509.Certificate {
+	if s.certificates == nil {
+		return nil
+	}
+	return s.certificates.FirstToExpire()
 }
 
 // expiryWarnings remember which warnings there were about a certificate.

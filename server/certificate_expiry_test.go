@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/admin"
 )
 
 func TestExpiryWarnings(t *testing.T) {
@@ -79,5 +80,37 @@ func TestExpiringCertificate(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		check(1)
 		closeNode(t, s)
+	})
+}
+
+func TestHealthFollowsACertificate(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		folder := t.TempDir()
+		issue := func(validity time.Duration, nodes map[int32][]string) {
+			_, err := certs.Create(folder, certs.Set{Nodes: nodes, Validity: validity})
+			noError(t, err)
+		}
+		issue(0, map[int32][]string{1: {"n1"}, 2: {"n2"}})
+		issue(time.Minute, map[int32][]string{3: {"n3"}})
+		c := &trio{t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{}, nodes: map[int32]*Server{}}
+		c.change = func(config *Config) { config.Certs = folder }
+		t.Cleanup(c.stop)
+		for id := range int32(3) {
+			c.disks[id+1] = vfs.NewMem()
+			c.start(id + 1)
+		}
+		c.ready()
+		wantAfter := func(wait time.Duration, status, summary string, isSafe bool) {
+			t.Helper()
+			time.Sleep(wait)
+			h := c.nodes[1].admin.Health(t.Context())
+			if h.Status != status || !strings.HasPrefix(h.Summary, summary) || (h.Nodes[2].Problem == "") != isSafe {
+				t.Errorf("got %+v and %q, want %s: %s", h.Diagnosis, h.Nodes[2].Problem, status, summary)
+			}
+		}
+		wantAfter(10*time.Second, admin.Degraded, "Node 3 has a certificate, which expires at", true)
+		wantAfter(time.Minute, admin.Unavailable, "Node 3 has a certificate, which expired at", false)
+		issue(0, map[int32][]string{3: {"n3"}})
+		wantAfter(2*time.Second, admin.Healthy, "All 3 nodes", true)
 	})
 }

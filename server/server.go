@@ -325,7 +325,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			stats := s.backupStats()
 			return stats.Age, stats.Problem, stats.Doubt
 		},
-		BackupSettings: backup.AskSettings, TierLocation: blob.Canonical(s.config.Tier.Location),
+		BackupSettings: backup.AskSettings, TierLocation: blob.Canonical(s.config.Tier.Location), Certificate: s.firstToExpire,
 	})
 	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})
 	s.addCloser("queues", s.queues.Close)

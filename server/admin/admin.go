@@ -10,6 +10,7 @@ package admin
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"time"
@@ -38,6 +39,8 @@ type Config struct {
 	// BackupSettings asks a node for those of its continuous backup. It returns zeros for what it cannot find out.
 	BackupSettings func(context.Context, rpc.Transport, int32) (location string, retention time.Duration)
 	TierLocation   string // as blob.Canonical spells it; "" without a tier
+	// Certificate returns the first certificate of the node's chain to expire, or nil without TLS.
+	Certificate func() *x509.Certificate
 }
 
 // An Admin serves operators.

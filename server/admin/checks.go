@@ -33,6 +33,7 @@ type check struct {
 func (o *observations) checks() []check {
 	all := []check{
 		{"wrong-setup", Degraded, func() (string, string) { return o.advice.Summary, o.advice.NextStep }},
+		{"certificate-expired", Unavailable, o.findExpiredCertificate},
 		{"no-majority", Unavailable, o.findLostMajority},
 		{"no-leader", Unavailable, o.findLeaderlessShard},
 		{"not-writable", Unavailable, o.findFullLog},
@@ -85,6 +86,9 @@ func (o *observations) warnings(n *Report) (all []string) {
 		if problem := c.problem(n, o); problem != "" && !reported[part] {
 			all, reported[part] = append(all, problem), true
 		}
+	}
+	if n.certificate.urgency == certificateShortLived {
+		all = append(all, n.certificate.problem)
 	}
 	return all
 }

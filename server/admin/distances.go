@@ -85,7 +85,8 @@ func (o *observations) addDistances() {
 		if isConnected {
 			n.RoundTrip = &roundTrip
 		}
-		if lag != broker.UnknownDelay {
+		// In an idle cluster, even a dead node lacks no entry, but a lag of 0 would read as if it kept up.
+		if lag != broker.UnknownDelay && (lag > 0 || n.State != NodeUnreachable) {
 			n.Lag = &lag
 		}
 	}

@@ -31,6 +31,8 @@ func TestHealthOfRegions(t *testing.T) {
 		{func(_ *observations, d *distances) { d.delays[3] = 45 * time.Second }, "60ms 45s", Degraded, "Node 3 is far behind its leaders, by 45s."},
 		{func(_ *observations, d *distances) { d.delays[3] = broker.UnknownDelay }, "60ms <nil>", Healthy, "All 3"},
 		{func(_ *observations, d *distances) { delete(d.roundTrips, 3) }, "<nil> 70ms", Healthy, "All 3"},
+		{func(o *observations, _ *distances) { o.nodes[2].State = NodeUnreachable }, "60ms 70ms", Degraded, "Node 3 is unreachable"},
+		{func(o *observations, d *distances) { o.nodes[2].State, d.delays[3] = NodeUnreachable, 0 }, "60ms <nil>", Degraded, "Node 3 is unreachable"},
 		{func(_ *observations, d *distances) { d.led = 1 }, "<nil> <nil>", Healthy, "All 3"},
 		{
 			func(_ *observations, d *distances) { d.roundTrips[3] = 80 * time.Millisecond }, "80ms 70ms", Degraded,

@@ -127,6 +127,7 @@ var nodeChecks = []struct {
 		share := float64(n.FreeBytes) / float64(max(n.DiskBytes, 1))
 		return when(n.DiskBytes > 0 && share < minFreeShare, fmt.Sprintf("has only %d %% of its disk left", int(100*share)))
 	}, freeSpace},
+	{"certificate-expiring", describeExpiringCertificate, renewCertificate},
 	{"clock-wrong", func(n *Report, _ *observations) string {
 		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
 	}, "Check its time synchronization."},

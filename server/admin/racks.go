@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// findCrowdedRack looks for a rack whose loss the cluster would not survive. It is the last check, so
-// its summary is shown only if all else is well. A rack has its majority on purpose if leader.racks names it, or names
-// the only other one, to which the leaders have been moved.
+// findCrowdedRack looks for a rack whose loss the cluster would not survive. It is among the last checks, so
+// its summary is shown only if all else is well. With leader.racks and at most two racks, the majority is at home on
+// purpose, and the other rack is a standby. A third rack serves only to survive the loss of any one.
 func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	if len(o.racks) < 3 { // Fewer nodes survive no loss, wherever they are.
 		return "", ""
@@ -17,13 +17,14 @@ func (o *observations) findCrowdedRack() (summary, nextStep string) {
 	for _, rack := range o.racks {
 		nodes[rack]++
 	}
-	if len(nodes) == 2 && len(o.leaderRacks) > 0 {
-		return "", ""
-	}
 	for _, rack := range o.racks {
-		if rack != "" && !slices.Contains(o.leaderRacks, rack) && 2*nodes[rack] >= len(o.racks) {
+		hasMajority := 2*nodes[rack] > len(o.racks)
+		if hasMajority && len(nodes) <= 2 && len(o.leaderRacks) > 0 {
+			break
+		}
+		if rack != "" && 2*nodes[rack] >= len(o.racks) {
 			advice := "spread them over three racks"
-			if len(nodes) == 2 {
+			if hasMajority && len(nodes) == 2 {
 				advice += ", or set leader.racks if the other rack is a standby"
 			}
 			return fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: %s.", o.describeReadiness(), rack, nodes[rack], advice), ""

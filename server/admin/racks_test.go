@@ -21,9 +21,24 @@ func TestRackWarning(t *testing.T) {
 	}
 }
 
-func TestNoRackWarningWhileTheStandbyLeads(t *testing.T) {
-	seen := observations{racks: []string{"east", "east", "west"}, leaderRacks: []string{"west"}}
-	if summary, _ := seen.findCrowdedRack(); summary != "" {
-		t.Error(summary)
+func TestRackWarningWithLeaderRacks(t *testing.T) {
+	for _, test := range []struct {
+		racks, leaders string
+		warns          bool
+	}{
+		{"aab", "a", false},
+		{"aab", "b", false},
+		{"aaaab", "a", false},
+		{"aaa", "a", false},
+		{"aabbc", "a", false},
+		{"aabc", "a", true},
+		{"aabc", "ab", true},
+		{"aaabc", "a", true},
+		{"aabb", "a", true},
+	} {
+		seen := observations{racks: strings.Split(test.racks, ""), leaderRacks: strings.Split(test.leaders, "")}
+		if summary, _ := seen.findCrowdedRack(); (summary != "") != test.warns || strings.Contains(summary, "set leader.racks") {
+			t.Errorf("%+v: the summary is %q", test, summary)
+		}
 	}
 }

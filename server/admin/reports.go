@@ -31,12 +31,13 @@ const (
 type Report struct {
 	Node    int32
 	State   string
-	Problem string                // why the node is not ready or cannot be reached, or else tier.Tier.Doubt
+	Problem string                // why the node is not ready or cannot be reached, or else why it is unsafe to stop another one
 	Change  membership.NodeStatus // as the asking node sees it
 	// Warnings are the node's other problems, which do not hold up a rolling restart. Each continues "Node 1".
 	Warnings []string
 	// RoundTrip is that to the most distant leader. Lag is 0 if the node has all committed entries, and otherwise the
 	// time since it had. The leaders tell both; each is nil if one of them does not know it.
+	// An unreachable node has a Lag only if it lacks entries.
 	RoundTrip, Lag *time.Duration
 
 	Version              string
@@ -52,7 +53,8 @@ type Report struct {
 	TierUnchecked        string
 	metrics.Traffic
 
-	distances distances
+	distances   distances
+	certificate certificateState
 
 	safeguards      []string // the settings with which it keeps clients out
 	knowsSafeguards bool     // An older release does not tell them.
@@ -70,6 +72,7 @@ type Report struct {
 //	          tier's upload delay (ms), its problem, its hazard, its or the backup's doubt; an older release omits these four
 //	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
 //	          the tier's location unless the cluster has claimed one, the distances; releases before 0.6 omit these
+//	          the state of its certificate; releases before 0.7 omit it
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -114,6 +117,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	doubt := readText(r)
 	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
 	report.unclaimedTier, report.distances = readText(r), readDistances(r)
+	report.certificate = readCertificateState(r)
 	if report.BackupAge > 0 {
 		location, retention := a.config.BackupSettings(ctx, a.config.Transport, node)
 		report.backupLocation, report.backupRetention = location, when(retention > 0, retention.String())
@@ -147,9 +151,13 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	writeTexts(w, problem)
 	tier := a.broker.Tier().Stats()
 	w.Int(tier.UploadDelay.Milliseconds())
-	writeTexts(w, tier.Problem, tier.Hazard, cmp.Or(a.broker.Tier().Doubt(), doubt))
+	certificate := judgeCertificate(a.config.Certificate(), time.Now())
+	// Other nodes could not connect to this one again after a restart, so an expired certificate is a doubt.
+	expired := when(certificate.urgency == certificateExpired, "it "+certificate.problem)
+	writeTexts(w, tier.Problem, tier.Hazard, cmp.Or(expired, a.broker.Tier().Doubt(), doubt))
 	w.Int(int64(a.broker.Settings().HeldLevel))
 	writeTexts(w, tier.Unchecked, when(a.broker.View().TierID() == "", a.config.TierLocation))
 	a.ownDistances().write(w)
+	certificate.write(w)
 	return nil
 }

@@ -77,10 +77,10 @@ func newClusterHealth(g *cli.Globals) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check whether it is safe to restart the next node",
-		Long: `Check that every node is ready and has found its tier and its backup, if any,
-and that every shard has a leader and is in sync on all nodes. Only then is the
-exit status 0. Problems that a restart does not make worse, such as a node of an
-older release, are shown but do not count.`,
+		Long: `Check that every node is ready, has no expired certificate and has found its
+tier and its backup, if any, and that every shard has a leader and is in sync on
+all nodes. Only then is the exit status 0. Problems that a restart does not make
+worse, such as a node of an older release, are shown but do not count.`,
 		Example: `  stela cluster health --http n1:9644,n2:9644,n3:9644
   systemctl restart stela && stela cluster health --wait --timeout 10m`,
 		Args: cobra.NoArgs,
