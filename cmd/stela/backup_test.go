@@ -31,7 +31,7 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(1, "", restore+" --at 2001-01-01", "the earliest point is 20")
-	s.expect(0, "", restore, "point 20")
+	s.expect(0, "", restore, "point 20", "repeat all later revocations")
 	if !servecmd.IsNewDirectory(c.Directory(1)) {
 		t.Error("the restored directory would be served to other machines without a login")
 	}

@@ -21,6 +21,10 @@ import (
 // buffers, which cost almost nothing to mark, and the default would let it grow to twice their size.
 const restoreGC = 20
 
+// accessWarning is printed for every restore, because even the newest point may precede a revocation.
+const accessWarning = "users, passwords, ACLs and delegation tokens are as they were at the point; " +
+	"deleted users and old passwords work again, so repeat all later revocations before clients can connect"
+
 type restoreReport struct {
 	Point         string `json:"point"`
 	Cluster       string `json:"cluster"` // that was backed up
@@ -32,6 +36,7 @@ type restoreReport struct {
 	ColdBytes     int64  `json:"coldBytes,omitempty"`
 	LaterErasures int    `json:"laterErasures"`
 	TakeOver      bool   `json:"takeOver"`
+	Access        string `json:"access"`
 }
 
 // NewRestore returns the command 'stela restore'.
@@ -51,6 +56,9 @@ The directory becomes the only node of a new cluster, which other nodes join wit
 empty directories. Retention is paused, so that old records do not expire before
 you have seen them. The cold records of tiered topics go to --tier, which must be
 empty; the old cluster's tier is not needed.
+
+Users, passwords and ACLs also return to their state at the printed time. Repeat
+all later revocations before clients can connect.
 
 Add --take-over if the old nodes may return. They then stop when they find a node
 of the new cluster at the address of one of theirs, and keep their data. A
@@ -109,7 +117,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	r := restoreReport{
 		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
-		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil,
+		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: accessWarning,
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
@@ -122,6 +130,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		t.Add("in the tier", backups.Bytes(r.ColdBytes))
 	}
 	t.Add("later erasures", r.LaterErasures)
+	t.Add("access", r.Access)
 	if r.TakeOver {
 		flags += " --raft " + cmp.Or(from.Addresses[r.Node], "ADDRESS_OF_AN_OLD_NODE")
 		t.Add("take-over", fmt.Sprintf("the old nodes stop when they reach this node at the --raft address of their node %d, and keep their data; until then they may take writes", r.Node))
