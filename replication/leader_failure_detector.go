@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -336,7 +337,8 @@ func (w *leaderWatch) queryVoter(ctx context.Context, peer transport.Peer, suspe
 // node:
 //
 //	request:  shard u32, term u64 for each leader
-//	response: nanoseconds u64 for each leader; 0 if this node hears it or follows no leader of that term
+//	response: nanoseconds u64 for each leader; 0 if this node hears it or follows no leader of that term, and
+//	          the longest duration if its address refuses connections
 func (w *leaderWatch) handleLeaderContact(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	if len(request)%contactRequestBytes != 0 || len(request) > contactRequestBytes*(MaxDataShards+1) {
 		return nil, fmt.Errorf("leader contact request of %d bytes: %w", len(request), record.ErrCorrupt)
@@ -369,6 +371,9 @@ func (w *leaderWatch) silenceInTerm(g *Group, term uint64) time.Duration {
 	in := g.currentInstance()
 	if in == nil || in.raft.State() == raft.Leader || in.raft.CurrentTerm() != term || in.store.diskFailed() {
 		return 0
+	}
+	if in.isLeaderRefusing() {
+		return math.MaxInt64
 	}
 	return w.detector.silentFor(time.Now(), leaderContact{in, in.raft.LastContact()})
 }

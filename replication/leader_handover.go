@@ -39,6 +39,12 @@ func (n *Node) reluctance(node int32) int {
 	return n.preference.reluctance(node) + int(n.Handicap(node))
 }
 
+// IsWorseLeader reports whether a node is less suited to lead than this one, for example because it is
+// drained. It would hand a shard on at once.
+func (n *Node) IsWorseLeader(node int32) bool {
+	return n.reluctance(node) > n.reluctance(n.config.Node)
+}
+
 // handOver transfers leadership if this node is reluctant and a better leader is available.
 // It reports whether it did.
 func (g *Group) handOver(in *raftInstance) bool {

@@ -426,12 +426,15 @@ func (n *Node) Peers() []PeerStatus {
 }
 
 // candidacyOrder returns this node's position among the candidates that take turns after a node has failed. 0
-// is first. The preferred leaders precede the others.
+// is first. The preferred leaders precede the others, and draining nodes come last. Handicaps do not count,
+// because the nodes may disagree about them.
 func (n *Node) candidacyOrder(failed int32) int {
 	nodes := n.Nodes()
 	at := slices.Index(nodes, failed)
 	turns := slices.Concat(nodes[at+1:], nodes[:max(0, at)])
-	slices.SortStableFunc(turns, func(a, b int32) int { return n.preference.reluctance(a) - n.preference.reluctance(b) })
+	slices.SortStableFunc(turns, func(a, b int32) int {
+		return n.reluctance(a)/reluctanceUnpreferred - n.reluctance(b)/reluctanceUnpreferred
+	})
 	return max(0, slices.Index(turns, n.config.Node))
 }
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -45,4 +47,29 @@ func TestLevelOfAnotherReleaseCannotBeHeld(t *testing.T) {
 			t.Errorf("level %d is accepted", level)
 		}
 	}
+}
+
+func TestElectionsPassOverADrainedNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &trio{t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{}, nodes: map[int32]*Server{}}
+		t.Cleanup(c.stop)
+		for id := range int32(3) {
+			c.disks[id+1] = vfs.NewMem()
+			c.start(id + 1)
+		}
+		c.ready()
+		time.Sleep(5 * time.Second)
+		drained := c.nodes[1].broker.PreferredLeader(1)
+		noError(t, c.nodes[1].membership.Drain(t.Context(), drained))
+		time.Sleep(10 * time.Second)
+		before := c.nodes[1].replication.Group(1).Leader()
+		for id, node := range c.nodes {
+			if err := node.broker.ElectPreferredLeader(t.Context(), 1); !errors.Is(err, apierr.ErrLeaderNotAvailable) {
+				t.Errorf("an election through node %d: %v", id, err)
+			}
+		}
+		if now := c.nodes[1].replication.Group(1).Leader(); now != before || now.Node == drained {
+			t.Errorf("the leadership was %+v, and is %+v", before, now)
+		}
+	})
 }

@@ -63,6 +63,9 @@ func (b *Broker) transferLeadership(ctx context.Context, id record.Shard, node i
 	if s == nil {
 		return fmt.Errorf("shard %d is being loaded: %w", id, apierr.ErrLeaderNotAvailable)
 	}
+	if b.config.Replication.IsWorseLeader(node) {
+		return fmt.Errorf("node %d is drained or leaving, or has a problem with the tier: %w", node, apierr.ErrLeaderNotAvailable)
+	}
 	if err := s.group.TransferLeadershipTo(ctx, node); err != nil {
 		return fmt.Errorf("node %d cannot lead shard %d now: %w: %w", node, id, apierr.ErrLeaderNotAvailable, err)
 	}

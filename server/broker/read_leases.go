@@ -114,7 +114,8 @@ func (s *shard) renewLease(ctx context.Context, node int32, term record.Term, le
 }
 
 // recallConsumers raises the leader epoch by handing the shard to another node. franz-go retries a dead
-// follower for half an hour unless the epoch changes. A shard that would have to leave leader.racks is reelected instead.
+// follower for half an hour unless the epoch changes. If the other nodes are worse leaders, for example
+// because they are drained or outside leader.racks, this node is reelected instead.
 func (s *shard) recallConsumers(ctx context.Context, lost int32) {
 	s.broker.logger.Info("a follower with consumers is unreachable: changing the leader so that they return", "shard", s.id, "follower", lost)
 	ctx, cancel := context.WithTimeout(ctx, recallAfter)
@@ -125,7 +126,7 @@ func (s *shard) recallConsumers(ctx context.Context, lost int32) {
 	for _, f := range followers {
 		switch {
 		case f.Node == lost:
-		case node.IsUnpreferred(f.Node) && !node.IsUnpreferred(s.broker.Node()):
+		case node.IsWorseLeader(f.Node):
 			stays = true
 		case s.group.TransferLeadershipTo(ctx, f.Node) == nil:
 			return
