@@ -177,10 +177,16 @@ func (s *Service) serveParked(r *web.Request) error {
 }
 
 func (s *Service) replayParked(r *web.Request) error {
+	if err := r.CheckTopic(s.definition.Topic); err != nil {
+		return err
+	}
 	return s.changeParked(r, func(current *session) (int, error) { return 0, current.store.replay(current.ctx) })
 }
 
 func (s *Service) dropParked(r *web.Request) error {
+	if err := r.CheckTopic(s.definition.Topic); err != nil {
+		return err
+	}
 	var choice ParkedChoice
 	if err := jsonbody.Decode(r, &choice); err != nil {
 		return err

@@ -228,7 +228,7 @@ func TestProgramChecksCallers(t *testing.T) {
 	defer kafka.Close()
 	admin := kadm.NewClient(kafka)
 	_, userErr := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}})
-	_, aclErr := admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("jars").Allow("User:ann").AllowHosts().Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+	_, aclErr := admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("jars").Allow("User:ann").AllowHosts().Operations(kadm.OpRead, kadm.OpAlter).ResourcePatternType(kadm.ACLPatternLiteral))
 	if err := errors.Join(userErr, aclErr); err != nil {
 		t.Fatal(err)
 	}
@@ -265,6 +265,11 @@ func TestProgramChecksCallers(t *testing.T) {
 		"/metrics": 403, "/ops/status": 403, "/ops/parked?component=jars": 403,
 	} {
 		wantResponse(t, shared, web.Call{Path: path}, status, "")
+	}
+	// Alter on a service's topic is enough to change its own parked events. A read model has no topic.
+	for component, status := range map[string]int{"jars": 200, "pots": 403, "jars-shelf": 403} {
+		wantResponse(t, shared, web.Call{Method: "POST", Path: "/ops/parked/replay?component=" + component}, status, "")
+		wantResponse(t, shared, web.Call{Method: "POST", Path: "/ops/parked/drop?component=" + component, Body: framework.ParkedChoice{All: true}}, status, "")
 	}
 	wantResponse(t, shared, fillJar("a", "2", `{}`), 403, "")
 	wantResponse(t, shared, commandCall("/seven/b", "1", ""), 403, "")

@@ -29,6 +29,19 @@ func (r *Request) CheckHost() error {
 	return r.request.CheckHost()
 }
 
+// RequireTopic is for guards that do not know which topic a route is about. It sets the function that
+// decides CheckTopic, which the route's handler must call first.
+func (r *Request) RequireTopic(check func(topic string) error) { r.checkTopic = &check }
+
+// CheckTopic returns an error if the guard has left a check to the handler, and the caller lacks the
+// route's permission on a topic.
+func (r *Request) CheckTopic(topic string) error {
+	if r.checkTopic == nil {
+		return nil
+	}
+	return (*r.checkTopic)(topic)
+}
+
 // A readCheck decides which topics the caller of one request may read.
 type readCheck struct {
 	mayRead func(topic string) bool

@@ -154,13 +154,16 @@ func (s *Server) Close(ctx context.Context) error {
 }
 
 // A Request is a request and its response. It is valid until the handler returns. Until then, several
-// goroutines may use it, except for SetContext and RestrictReads.
+// goroutines may use it, except for SetContext, RestrictReads and RequireTopic.
 type Request struct {
 	// mu guards the headers and the query, which fasthttp changes even when they are read, and the response.
 	mu      sync.Mutex
 	request *httpserver.Request
 	reads   *readCheck      // nil: the caller may read every topic
 	traced  context.Context // with the request's span, or else its caller's
+
+	// checkTopic is nil if the guard has admitted the caller for any topic. A pointer keeps requests comparable.
+	checkTopic *func(topic string) error
 }
 
 // Context returns a context that ends when the server closes.

@@ -239,7 +239,9 @@ func TestAccessToEveryRoute(t *testing.T) {
 			continue
 		}
 		check(r, s.as("somebody"), http.StatusForbidden)
-		check(r, s.as("all but "+r.need), http.StatusForbidden)
+		if !strings.HasPrefix(r.path, "/ops/parked/") { // This user has Alter on the service's topic, which is enough there.
+			check(r, s.as("all but "+r.need), http.StatusForbidden)
+		}
 		check(r, s.as("only "+r.need), 0)
 	}
 	for need := range needs {

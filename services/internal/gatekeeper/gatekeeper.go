@@ -106,7 +106,15 @@ func (g *gatekeeper) guard(r *web.Request, next web.Handler) error {
 	case needed.everybody:
 		return g.hideReason(r, next(r))
 	}
-	if err := g.check(r, needed); err != nil {
+	err := g.check(r, needed)
+	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusForbidden && needed.orOnTopic {
+		r.RequireTopic(func(topic string) error {
+			if topic == "" {
+				return problem
+			}
+			return g.check(r, OnTopics(needed.operation, topic))
+		})
+	} else if err != nil {
 		return err
 	}
 	r.RestrictReads(func(topic string) bool { return g.check(r, OnTopics("read", topic)) == nil })

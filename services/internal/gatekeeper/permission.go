@@ -6,6 +6,9 @@ type Permission struct {
 	public    bool     // likewise, and the details of errors are not hidden
 	operation string   // of Kafka's ACLs; "": a login is enough
 	resources []string // all that the operation must be allowed for
+	// orOnTopic also admits a caller who has the operation on the service's topic. One guard may stand before
+	// several services, so the handler names that topic, with web.Request.CheckTopic.
+	orOnTopic bool
 }
 
 const theCluster = "cluster"
@@ -27,6 +30,8 @@ func OnTopics(operation string, topics ...string) Permission {
 	return p
 }
 
+var changeParked = Permission{operation: "alter", resources: []string{theCluster}, orOnTopic: true}
+
 // operations are the permissions for the routes that every service has.
 var operations = map[string]Permission{
 	"GET /healthz":            {everybody: true},
@@ -35,8 +40,8 @@ var operations = map[string]Permission{
 	"GET /ops/status":         OnCluster("describe"),
 	"GET /ops/aside":          OnCluster("describe"),
 	"GET /ops/parked":         OnCluster("describe"),
-	"POST /ops/parked/replay": OnCluster("alter"),
-	"POST /ops/parked/drop":   OnCluster("alter"),
+	"POST /ops/parked/replay": changeParked,
+	"POST /ops/parked/drop":   changeParked,
 	"GET /ops/state/digest":   OnCluster("describe"),
 	"GET /ops/rebuild":        OnCluster("describe"),
 	"POST /ops/rebuild":       OnCluster("alter"),
