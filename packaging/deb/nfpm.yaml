@@ -24,6 +24,7 @@ contents:
   - {src: archive/systemd/stela.service, dst: /usr/lib/systemd/system/stela.service, file_info: &text {mode: 0644}}
   - {src: archive/systemd/stela.yaml, dst: /etc/stela/stela.yaml, type: config, file_info: *text}
   - {src: archive/systemd/stela.env, dst: /etc/stela/stela.env, type: config, file_info: {mode: 0600}}
+  - {src: deb/needrestart.conf, dst: /etc/needrestart/conf.d/stela.conf, type: config, file_info: *text}
   - {src: archive/completions/bash/*, dst: /usr/share/bash-completion/completions/, file_info: *text}
   - {src: archive/completions/zsh/*, dst: /usr/share/zsh/vendor-completions/, file_info: *text}
   - {src: archive/completions/fish/*, dst: /usr/share/fish/vendor_completions.d/, file_info: *text}

@@ -45,6 +45,12 @@ func TestChartValues(t *testing.T) {
 		contains(t, out, `bytes=1000000000000000000"`)
 		check(t, equal("has a config without a value", strings.Contains(out, "log.retention.ms"), false))
 	})
+	t.Run("three machines", func(t *testing.T) {
+		// The API server rejects minDomains with ScheduleAnyway.
+		for action, want := range map[string]int{"DoNotSchedule": 1, "ScheduleAnyway": 0} {
+			check(t, equal(action, strings.Count(run(t, renderValues+"--set image=i,spread.machines="+action), "minDomains: 3"), want))
+		}
+	})
 	t.Run("empty", testEmptyValues)
 	t.Run("subchart", testSubchart)
 	t.Run("rejected", func(t *testing.T) {

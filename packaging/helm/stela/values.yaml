@@ -80,7 +80,8 @@ resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}
 
-# DoNotSchedule or ScheduleAnyway, if the pods cannot be spread evenly.
+# DoNotSchedule or ScheduleAnyway, if the pods cannot be spread evenly. With DoNotSchedule, the pods need
+# three machines, and a pod waits for a third one instead of sharing a machine.
 spread:
   zones: ScheduleAnyway
   machines: DoNotSchedule

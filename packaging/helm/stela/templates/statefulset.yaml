@@ -49,6 +49,10 @@ spec:
         - topologyKey: {{ $key }}
           whenUnsatisfiable: {{ $action }}
           maxSkew: 1
+          {{- if and (eq $key "kubernetes.io/hostname") (eq $action "DoNotSchedule") }}
+          # A drained machine no longer counts, so two pods on one of the remaining two would be an even spread.
+          minDomains: 3
+          {{- end }}
           nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: {{ include "stela.labels" $ }}
