@@ -57,6 +57,7 @@ func (s *Server) observeClosedTopics() {
 
 func (s *Server) observeNodes() {
 	var (
+		cluster  = metrics.NewDesc(metrics.KindGauge, "stela_cluster_info", "1 for the cluster that this node belongs to.", "cluster_id")
 		shards   = metrics.NewDesc(metrics.KindGauge, "stela_cluster_data_shards", "Data shards that this node runs.")
 		changing = metrics.NewDesc(metrics.KindGauge, "stela_cluster_nodes_changing", "Nodes that are joining, draining or leaving.")
 		messages = metrics.NewDesc(metrics.KindCounter, "stela_cluster_messages_total", "Requests and responses sent to other nodes.")
@@ -71,6 +72,9 @@ func (s *Server) observeNodes() {
 		}
 		tell(messages, float64(s.replication.Sent().Messages.Load()))
 		tell(changing, float64(count))
+		if id := s.broker.ClusterID(); id != "" {
+			tell(cluster, 1, id)
+		}
 		tell(shards, float64(s.replication.Shards()))
 		if s.broker.View().IsRetentionPaused() {
 			tell(paused, 1)

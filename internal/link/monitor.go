@@ -62,6 +62,7 @@ func (l *Link) Observe(registry *metrics.Registry) {
 	var (
 		copied   = metrics.NewDesc(metrics.KindCounter, "stela_link_copied_bytes_total", "Bytes of batches that this process has written to Stela.")
 		surveyed = metrics.NewDesc(metrics.KindGauge, "stela_link_status_timestamp_seconds", "When the link last compared the clusters.")
+		target   = metrics.NewDesc(metrics.KindGauge, "stela_link_target_info", "1 for the cluster that the link copies to.", "cluster_id")
 		state    = metrics.NewDesc(metrics.KindGauge, "stela_link_topic_state", "1 for the state of each topic.", "topic", "state")
 		behind   = metrics.NewDesc(metrics.KindGauge, "stela_link_behind_offsets", "Offsets of a topic that are still to be copied.", "topic")
 		late     = metrics.NewDesc(metrics.KindGauge, "stela_link_late_offsets", "Offsets that the source has added since the promotion.", "topic")
@@ -74,6 +75,7 @@ func (l *Link) Observe(registry *metrics.Registry) {
 			return
 		}
 		emit(surveyed, float64(status.At.Unix()))
+		emit(target, 1, status.target)
 		for _, t := range status.Topics {
 			emit(state, 1, t.Topic, string(t.State))
 			emit(behind, float64(t.Behind), t.Topic)

@@ -31,6 +31,8 @@ type Status struct {
 	Unmatched []string `json:"unmatched,omitempty"`
 	// UnmatchedGroups are the patterns that match no group. Promote does not report them.
 	UnmatchedGroups []string `json:"unmatchedGroups,omitempty"`
+
+	target string // the ID of the Stela cluster
 }
 
 // A TopicStatus describes a topic. It counts offsets, which include gaps and transaction markers.
@@ -96,7 +98,7 @@ func (l *Link) Progress() (latest *Status, copiedBytes int64) {
 }
 
 func (s *survey) status(filter Filter) *Status {
-	status := &Status{At: s.began, Topics: []TopicStatus{}, Unmatched: filter.unmatched(slices.Collect(maps.Keys(s.source.topics)))}
+	status := &Status{At: s.began, target: s.target.id, Topics: []TopicStatus{}, Unmatched: filter.unmatched(slices.Collect(maps.Keys(s.source.topics)))}
 	for _, p := range s.pairs {
 		status.Topics = append(status.Topics, p.status())
 	}

@@ -21,8 +21,7 @@ type Alert struct {
 // Alerts returns all alerts. The thresholds for disks, clocks, backups and tiers are also those of the console.
 func Alerts() []Alert {
 	const instance = "{{ $labels.instance }}"
-	// A cluster that is down reports nothing, so its job is known only from the past.
-	const clusters = "group by (job) (max_over_time(stela_application_ready[1d]))"
+	clusters := jobsWith("stela_application_ready", "StelaNodeDown")
 	// An operator causes these problems of the health on purpose. Two alerts divide all problems by
 	// this pattern, so that a new one needs no rule of its own.
 	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack|tier-unchecked"`
@@ -151,7 +150,7 @@ func Alerts() []Alert {
 		},
 		{
 			// The other alerts of an instance end when it does.
-			"StelaServiceDown", "up == 0 and on (job) group by (job) (max_over_time(stela_service_ready[1d]))", "5m", false,
+			"StelaServiceDown", "up == 0 and on (job) " + jobsWith("stela_service_ready", "StelaServiceDown"), "5m", false,
 			"Prometheus cannot scrape the service on {{ $labels.instance }}.", "Start it, or remove it from the scrape config.",
 		},
 		{
@@ -176,16 +175,24 @@ func Alerts() []Alert {
 			"The link does not copy topic {{ $labels.topic }}.", askLink,
 		},
 		{
-			// A link may have a job of its own, and is stopped on purpose once no topic is closed.
-			"StelaLinkDown", "(up == 0 and on (job, instance) max_over_time(" + surveyed + "[1d]) or time() - " + surveyed + " > 300) and on () stela_closed_topics > 0", "2m", true,
+			// A link may have a job of its own, and is stopped on purpose once no topic of its cluster is closed.
+			"StelaLinkDown", "(up == 0 or time() - " + surveyed + " > 300) and on (job, instance) " +
+				"(max_over_time(stela_link_target_info[1d]) and on (cluster_id) (stela_cluster_info and on (job) stela_closed_topics > 0))", "2m", true,
 			"The link " + instance + " has ended, or cannot compare its clusters.", "Start 'stela link run' again, or read its log.",
 		},
 		{
 			// The nodes' metrics also show the end of a link that Prometheus has never scraped, or has forgotten.
-			"StelaClosedTopicsIdle", "max by (job) (stela_closed_topics) > 0 and sum by (job) (rate(stela_placed_records_total[5m])) == 0 unless on () " + surveyed, "5m", false,
+			"StelaClosedTopicsIdle", "max by (job) (stela_closed_topics) > 0 and sum by (job) (rate(stela_placed_records_total[5m])) == 0 " +
+				"unless on (job) (stela_cluster_info and on (cluster_id) stela_link_target_info)", "5m", false,
 			"{{ $value }} closed topics get no records, and Prometheus sees no link.", "Run 'stela link run' with --metrics and scrape it, or repeat an import or a restore that has stopped.",
 		},
 	}
+}
+
+// jobsWith selects the jobs whose targets serve a metric. A job that is down reports nothing, so it is known only
+// from the past day. Its alert keeps it known after that, until its targets are removed from the scrape config.
+func jobsWith(metric, downAlert string) string {
+	return fmt.Sprintf("group by (job) (max_over_time(%s[1d]) or max_over_time(ALERTS{alertname=%q}[1d]))", metric, downAlert)
 }
 
 // WriteRules writes the alerts as a rule file of Prometheus.

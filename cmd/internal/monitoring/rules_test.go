@@ -19,6 +19,7 @@ func testSlowAlerts(t *testing.T) {
 	type series = map[string]string // in promtool's notation, with one value a minute
 	const a, b = `{job="j",instance="a"}`, `{job="j",instance="b"}`
 	const queueOnA, queueOnB = `{job="j",instance="a",queue="q"}`, `{job="j",instance="b",queue="q"}`
+	const linkToX = `stela_link_target_info{job="j",instance="a",cluster_id="x"}`
 	var tests []object
 	for _, test := range []struct {
 		alert         string
@@ -57,6 +58,10 @@ func testSlowAlerts(t *testing.T) {
 		}, "20m", "32m"},
 		{"StelaServiceDown", series{"up" + a: "1x10 0x10", "stela_service_ready" + a: "1x10 stale"}, "14m", "17m"},
 		{"StelaServiceDown", series{"up" + a: "0x21", "stela_service_ready" + b: "_x10 1x10"}, "9m", "17m"}, // At first, the job has no service.
+		// These last for as long as Prometheus tries to scrape the job.
+		{"StelaServiceDown", series{"up" + a: "1x10 0x1600 stale", "stela_service_ready" + a: "1x10 stale"}, "27h", "26h"},
+		{"StelaNodeDown", series{"up" + a: "1x10 0x1600 stale", "stela_application_ready" + a: "1x10 stale"}, "27h", "26h"},
+		{"StelaNoController", series{"up" + a: "1x10 0x1600", "stela_application_ready" + a: "1x10 stale", "stela_cluster_brokers" + a: "1x10 stale"}, "9m", "26h"},
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceInputsLost", series{"stela_service_lost_input_streams" + a: "0x10 7x10"}, "9m", "13m"},
 		{"StelaServiceCallsStuck", series{"stela_service_pending_call_seconds" + a: "0+60x20"}, "10m", "13m"},
@@ -65,14 +70,19 @@ func testSlowAlerts(t *testing.T) {
 			`stela_link_topic_state{job="j",topic="t",state="copying"}`: "1x10 stale", `stela_link_topic_state{job="j",topic="t",state="stalled"}`: "_x11 1x2 stale",
 			`stela_link_topic_state{job="j",topic="t",state="stopped"}`: "_x14 1x9", `stela_link_topic_state{job="j",topic="u",state="promoted"}`: "1x23",
 		}, "10m", "17m"},
-		{"StelaLinkDown", series{ // A link that has ended does not matter while no topic is closed.
-			"up" + a: "1x5 0x30", "stela_link_status_timestamp_seconds" + a: "0+60x5 stale", `stela_closed_topics{job="nodes"}`: "0x15 1x20",
+		{"StelaLinkDown", series{ // A link that has ended does not matter while no topic of its own cluster is closed.
+			"up" + a: "1x5 0x30", "stela_link_status_timestamp_seconds" + a: "0+60x5 stale", linkToX: "1x5 stale",
+			`stela_closed_topics{job="nodes"}`: "0x15 1x20", `stela_cluster_info{job="nodes",cluster_id="x"}`: "1x36",
+			`stela_closed_topics{job="other"}`: "1x36", `stela_cluster_info{job="other",cluster_id="y"}`: "1x36",
 		}, "15m", "20m"},
 		{"StelaLinkDown", series{
-			"up" + a: "1x30", "stela_link_status_timestamp_seconds" + a: "0+60x10 600x20", `stela_closed_topics{job="nodes"}`: "1x30",
+			"up" + a: "1x30", "stela_link_status_timestamp_seconds" + a: "0+60x10 600x20", linkToX: "1x30",
+			`stela_closed_topics{job="nodes"}`: "1x30", `stela_cluster_info{job="nodes",cluster_id="x"}`: "1x30",
 		}, "14m", "19m"},
-		{"StelaClosedTopicsIdle", series{ // At first, a link follows a source without new records.
-			"stela_closed_topics" + a: "1x40", "stela_placed_records_total" + a: "7x40", `stela_link_status_timestamp_seconds{job="link"}`: "0+60x20 stale",
+		{"StelaClosedTopicsIdle", series{ // At first, a link follows a source without new records. Another cluster's link stays.
+			"stela_closed_topics" + a: "1x40", "stela_placed_records_total" + a: "7x40", `stela_cluster_info{job="j",cluster_id="x"}`: "1x40",
+			`stela_link_status_timestamp_seconds{job="link"}`: "0+60x20 stale", `stela_link_target_info{job="link",cluster_id="x"}`: "1x20 stale",
+			`stela_link_status_timestamp_seconds{job="other"}`: "0+60x40", `stela_link_target_info{job="other",cluster_id="y"}`: "1x40",
 		}, "20m", "28m"},
 		{"StelaClosedTopicsIdle", series{"stela_closed_topics" + a: "1x40", "stela_placed_records_total" + a: "0+1x20 20x20"}, "20m", "32m"},
 	} {
