@@ -104,7 +104,10 @@ type Frame struct {
 
 // Get returns a frame of n usable bytes with one reference. The bytes are not cleared. Their address is a
 // multiple of Prefix. n must be in [0, MaxBytes].
-func (p *Pool) Get(n int) *Frame { return p.get(n, Prefix) }
+func (p *Pool) Get(n int) *Frame { return p.get(n, Prefix, false) }
+
+// TryGet is Get for a cache. It returns nil if the system has no memory for the frame.
+func (p *Pool) TryGet(n int) *Frame { return p.get(n, Prefix, true) }
 
 // GetWithPrefix is like Get, but aligns BytesWithPrefix(room) instead of Bytes, so that a header of room bytes and the usable bytes
 // can be written to disk together without a copy. room must be at most HeaderRoom.
@@ -112,15 +115,18 @@ func (p *Pool) GetWithPrefix(room, n int) *Frame {
 	if room < 0 || room > HeaderRoom {
 		panic(fmt.Sprintf("BUG: header room of %d bytes, limit %d", room, HeaderRoom))
 	}
-	return p.get(n, Prefix+room)
+	return p.get(n, Prefix+room, false)
 }
 
-func (p *Pool) get(n, start int) *Frame {
+func (p *Pool) get(n, start int, optional bool) *Frame {
 	if n < 0 || n > MaxBytes+Prefix-start {
 		panic(fmt.Sprintf("BUG: frame of %d bytes after %d, limit %d", n, start, MaxBytes+Prefix-start))
 	}
 	class := max(minClass, bits.Len(uint(n+start-1)))
-	f := p.allocate(class)
+	f := p.allocate(class, optional)
+	if f == nil {
+		return nil
+	}
 	f.start, f.size = start, n
 	binary.LittleEndian.PutUint32(f.mem, f.id)
 	f.refs.Store(1)

@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
@@ -56,4 +58,40 @@ func TestAlternatingClassesKeepTheirSlabs(t *testing.T) {
 	if allocations > 0 {
 		t.Errorf("%v allocations for three frames", allocations)
 	}
+}
+
+// poolWithRegions returns a pool whose system refuses to map more than some regions.
+func poolWithRegions(regions int) *Pool {
+	m := &mapping{mmap: func(fd int, offset int64, length, prot, flags int) ([]byte, error) {
+		if regions--; regions < 0 {
+			return nil, unix.ENOMEM
+		}
+		return unix.Mmap(fd, offset, length, prot, flags)
+	}}
+	return &Pool{source: m.source()}
+}
+
+func TestSlabsShareTheirMappings(t *testing.T) {
+	const chunk = 8 << 20
+	p := poolWithRegions(2)
+	for i := range 2 * regionBytes / chunk {
+		if p.TryGet(chunk-Prefix) == nil {
+			t.Fatalf("two regions hold only %d frames", i)
+		}
+	}
+}
+
+func TestSystemWithoutMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := poolWithRegions(0)
+		if f := p.TryGet(1 << 20); f != nil || p.Bytes() != 0 {
+			t.Errorf("a cache has got a frame, or the pool counts %d bytes", p.Bytes())
+		}
+		f := p.Get(1 << 20)
+		if len(f.Bytes()) != 1<<20 {
+			t.Errorf("a needed frame has %d bytes", len(f.Bytes()))
+		}
+		f.Release()
+		p.Trim()
+	})
 }

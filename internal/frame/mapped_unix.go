@@ -3,7 +3,6 @@
 package frame
 
 import (
-	"fmt"
 	"reflect"
 	"sync"
 	"time"
@@ -15,46 +14,57 @@ import (
 // cheaper.
 const hugePage = 2 << 20
 
+// regionBytes is how much address space is mapped at once. Linux allows a process 65,530 mappings by default,
+// which a large cache would use up if each slab had its own.
+const regionBytes = 64 << 20
+
 // releaseDelay bridges the pauses of a load that comes in waves.
 const releaseDelay = 2 * time.Second
 
 // mapped allocates memory from the system. Under the race detector, which watches only the Go heap, mapped_other.go replaces it.
 func mapped() source {
-	m := &mapping{freeSlabs: map[int][][]byte{}}
+	return (&mapping{mmap: unix.Mmap}).source()
+}
+
+func (m *mapping) source() source {
+	m.freeSlabs = map[int][][]byte{}
 	return source{largeSlab: hugePage, get: m.get, release: m.release, releaseDelay: releaseDelay}
 }
 
 // A mapping returns the pages of freed slabs to the system but keeps their addresses mapped, so that a read after the free, which is a
 // bug, returns zeros instead of crashing the process.
 type mapping struct {
-	mu        sync.Mutex       // guards freeSlabs
-	freeSlabs map[int][][]byte // by size
+	mmap func(fd int, offset int64, length, prot, flags int) ([]byte, error)
+
+	mu           sync.Mutex       // guards the fields below
+	freeSlabs    map[int][][]byte // by size
+	small, large []byte           // what the newest region for each kind of slab has left
 }
 
-// get returns memory. If large is set it is aligned to hugePage.
+// get returns memory, or nil if the system has none. If large is set it is aligned to hugePage.
 func (m *mapping) get(size int, large bool) []byte {
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	if list := m.freeSlabs[size]; len(list) > 0 {
-		mem := list[len(list)-1]
 		m.freeSlabs[size] = list[:len(list)-1]
-		m.mu.Unlock()
-		return mem
+		return list[len(list)-1]
 	}
-	m.mu.Unlock()
-	room := size
+	rest := &m.small
 	if large {
-		room += hugePage
+		rest = &m.large
 	}
-	mem, err := unix.Mmap(-1, 0, room, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
-	if err != nil { // Like the Go runtime, the process cannot continue without memory.
-		panic(fmt.Sprintf("BUG: more memory than there is: map %d bytes: %v", room, err))
+	if len(*rest) < size {
+		region, err := m.mmap(-1, 0, max(size, regionBytes)+hugePage, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
+		if err != nil {
+			return nil
+		}
+		if large {
+			wantHugePages(region) // Advice for only a part would split the mapping.
+		}
+		*rest = region[-reflect.ValueOf(region).Pointer()&(hugePage-1):]
 	}
-	if !large {
-		return mem
-	}
-	skip := int(-reflect.ValueOf(mem).Pointer() & (hugePage - 1))
-	mem = mem[skip : skip+size : skip+size]
-	wantHugePages(mem)
+	mem := (*rest)[:size:size]
+	*rest = (*rest)[size:]
 	return mem
 }
 

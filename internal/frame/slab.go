@@ -29,8 +29,8 @@ type slab struct {
 
 // A source allocates the memory of slabs.
 type source struct {
-	largeSlab    int // size of a slab for large frames; a larger frame has a slab of its own
-	get          func(size int, large bool) []byte
+	largeSlab    int                               // size of a slab for large frames; a larger frame has a slab of its own
+	get          func(size int, large bool) []byte // nil if there is no memory
 	release      func(mem []byte)
 	releaseDelay time.Duration // for how long idle memory beyond keepBytes is kept; 0: it is released at once
 }
@@ -52,8 +52,9 @@ func (p *Pool) slabBytes(class int) int {
 	return max(p.source.largeSlab, 1<<class)
 }
 
-// allocate returns a free frame of the class.
-func (p *Pool) allocate(class int) *Frame {
+// allocate returns a free frame of the class. If the source has no memory, it returns nil for an optional frame.
+// Other frames then come from the Go heap, whose runtime ends the process if it has no memory either.
+func (p *Pool) allocate(class int, optional bool) *Frame {
 	p.mu.Lock()
 	if len(p.open[class]) == 0 && !p.reuseIdleSlab(class) {
 		size := p.slabBytes(class)
@@ -63,6 +64,12 @@ func (p *Pool) allocate(class int) *Frame {
 			p.source.release(mem)
 		}
 		mem := p.source.get(size, class >= largeClass)
+		if mem == nil && optional {
+			return nil
+		}
+		if mem == nil {
+			mem = make([]byte, size)
+		}
 		p.total.Add(int64(size))
 		p.mu.Lock()
 		p.splitSlab(class, mem)
