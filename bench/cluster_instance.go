@@ -99,6 +99,8 @@ const (
 	warmSlice = 1_000_000_000
 	// quickWarmBytes replaces warmBytes in quick runs.
 	quickWarmBytes = 128_000_000
+	// jvmWarmUp is how long warmUpWith runs for a JVM.
+	jvmWarmUp = time.Minute
 )
 
 // warmUp produces records until the cluster is warmed up.
@@ -128,6 +130,17 @@ func (r *run) warmUp(ctx context.Context, instance *clusterInstance) error {
 		instance.warmPeers[r.peer.Name] += slice
 	}
 	return nil
+}
+
+// warmUpWith runs a workload's own warm-up. The cluster's warm-up only produces, so Kafka's first turn repeats
+// this one until its JVM has compiled the workload's other requests too.
+func (r *run) warmUpWith(warmUp func() error) error {
+	r.reportProgress("warm up", 0)
+	for start := time.Now(); ; {
+		if err := warmUp(); err != nil || r.pair > 1 || r.Quick || r.Cold || isStela(r.peer.System) || time.Since(start) > jvmWarmUp {
+			return err
+		}
+	}
 }
 
 func (r *run) warmSlice(ctx context.Context, instance *clusterInstance, config Config) error {

@@ -15,11 +15,13 @@ type headline struct {
 	peerPart        string // the part of the other peers, if it differs
 	figure          string
 	smallerIsBetter bool
+	tls             bool // The row shows each peer's variant with TLS.
 }
 
 var headlines = []headline{
 	{what: "bulk writes of 1 KB, MB/s", workload: "bulk", figure: FigureThroughput},
 	{what: "nodes' CPU time per GB of bulk writes, s", workload: "bulk", figure: FigureServerCPU, smallerIsBetter: true},
+	{what: "writes in Java's batches of 16 KB, MB/s", workload: "small-batches", figure: FigureThroughput},
 	{what: "writes to 1,000 partitions, MB/s", workload: "partitions-1000", figure: FigureThroughput},
 	{what: "writes without linger, records/s", workload: "no-linger", figure: FigureRate},
 	{what: "a steady 20 MB/s, p99, ms", workload: "steady", figure: FigureP99, smallerIsBetter: true},
@@ -28,16 +30,20 @@ var headlines = []headline{
 	{what: "one record at a time, p99.9, ms", workload: "one-in-flight", figure: FigureP999, smallerIsBetter: true},
 	{what: "the same on a busy disk, p50, ms", workload: "busy-disk", figure: FigureP50, smallerIsBetter: true},
 	{what: "the same on a busy disk, p99, ms", workload: "busy-disk", figure: FigureP99, smallerIsBetter: true},
+	{what: "transactions of 100 records, records/s", workload: "transactions", figure: FigureRate},
+	{what: "offset commits per second", workload: "commits", figure: FigureRate},
 	{what: "small writes across three regions 60 ms apart, p50, ms", workload: "distance", part: partThreeRegions, figure: FigureP50, smallerIsBetter: true},
 	{what: "pause after the leader is killed, s", workload: "failover", part: partKill, figure: FigureGap, smallerIsBetter: true},
 	{what: "reading what was just written, MB/s", workload: "catch-up", part: partMemory, figure: FigureThroughput},
 	{what: "reading beside a producer, MB/s", workload: "catch-up", part: partProducing, figure: FigureThroughput},
 	{what: "reading from a cold disk, MB/s", workload: "catch-up", part: partCold, figure: FigureThroughput},
+	{what: "reading from a cold disk with TLS, MB/s", workload: "catch-up", part: partCold, figure: FigureThroughput, tls: true},
 	{what: "reading a small topic beside a busy one, cold, records/s", workload: "mixed-reads", part: partSmallCold, figure: FigureRate},
 	{what: "the same for an event store, records/s", workload: "mixed-reads", part: partEventsCold, figure: FigureRate},
 	{what: "reading one partition of a busy topic, cold, MB/s", workload: "mixed-reads", part: partOnePartition, figure: FigureThroughput},
 	{what: "a group whose members are far apart, cold, MB/s", workload: "mixed-reads", part: partGroup, figure: FigureThroughput},
 	{what: "nodes' CPU time per GB for four readers, s", workload: "mixed-reads", part: partFourReaders, figure: FigureServerCPU, smallerIsBetter: true},
+	{what: "four readers of a busy topic with TLS, MB/s", workload: "mixed-reads", part: partFourReaders, figure: FigureThroughput, tls: true},
 	{what: "conditional appends, records/s", workload: "appends", figure: FigureRate},
 	{what: "first replay (Stela with franz-go), records/s", workload: "appends", part: partReplay, figure: FigureRate},
 	{what: "replay (Stela again, with its Go client), records/s", workload: "appends", part: partGoClient, peerPart: partReplay, figure: FigureRate},
@@ -57,9 +63,17 @@ var headlinePeers = []struct{ name, title string }{
 // row returns the runs of a peer, or nil.
 func (h headline) row(rows []*row, peer string) *row {
 	if peer == peerStela {
-		return findRow(rows, h.workload, h.part, peer)
+		return findRow(rows, h.workload, h.part, h.variant(peer))
 	}
-	return findRow(rows, h.workload, cmp.Or(h.peerPart, h.part), peer)
+	return findRow(rows, h.workload, cmp.Or(h.peerPart, h.part), h.variant(peer))
+}
+
+// variant returns the name of the peer whose runs fill a column.
+func (h headline) variant(peer string) string {
+	if h.tls {
+		return peer + tlsSuffix
+	}
+	return peer
 }
 
 // stats returns the figure of a peer. Its count is 0 if the peer has none.
@@ -88,7 +102,7 @@ func (h headline) factor(rows []*row, peer string) float64 {
 func (h headline) cell(rows []*row, peer string) string {
 	own := h.stats(rows, peer)
 	if own.count == 0 {
-		for _, r := range []*row{h.row(rows, peer), findRow(rows, h.workload, "", peer)} {
+		for _, r := range []*row{h.row(rows, peer), findRow(rows, h.workload, "", h.variant(peer))} {
 			if r != nil && r.hasFailed() {
 				return "failed"
 			}

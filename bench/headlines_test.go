@@ -26,3 +26,14 @@ func TestHeadlinesCompareTurnsAndShowFailures(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadlineWithTLSShowsThePeersWithTLS(t *testing.T) {
+	var results []Result
+	for peer, rate := range map[string]float64{peerStela: 100, peerKafka: 200, peerStelaTLS: 90, peerKafkaTLS: 30} {
+		results = append(results, Result{Workload: "B12", Part: partCold, Peer: peer, Pair: 1, Figures: Figures{FigureThroughput: rate}})
+	}
+	h := headline{workload: "catch-up", part: partCold, figure: FigureThroughput, tls: true}
+	if factor := h.factor(rowsOf(results), peerKafka); factor != 3 {
+		t.Errorf("Stela is %v times better, want 3", factor)
+	}
+}

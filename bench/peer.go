@@ -23,10 +23,15 @@ const (
 	peerBaseline  = "stela-baseline"
 	peerKafka     = "kafka"
 	peerKafkaSync = "kafka-sync"
+	peerStelaTLS  = peerStela + tlsSuffix
+	peerKafkaTLS  = peerKafka + tlsSuffix
 	peerNATSSync  = "nats-sync"
 	peerPostgres  = "postgres"
 	peerRabbitMQ  = "rabbitmq"
 )
+
+// tlsSuffix follows the name of a peer in that of its variant with TLS.
+const tlsSuffix = "-tls"
 
 // A Peer is one system in one configuration, under the name that --peers takes.
 // Exactly one of System and Program is set.

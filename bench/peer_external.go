@@ -37,7 +37,7 @@ func OtherPeers(dir string) []*Peer {
 }
 
 // TLSWorkloads returns the workloads of peers with TLS: those that encrypt most bytes, and most small requests.
-func TLSWorkloads() []string { return []string{"B1", "B3"} }
+func TLSWorkloads() []string { return []string{"B1", "B3", "B12", "B12m"} }
 
 // BaselineWorkloads returns the workloads of the baseline: those that show most regressions.
 func BaselineWorkloads() []string {

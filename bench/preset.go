@@ -9,7 +9,7 @@ import (
 const (
 	PresetName      = "readme"
 	PresetPairs     = 3
-	PresetTimeLimit = 90 * time.Minute
+	PresetTimeLimit = 2 * time.Hour
 )
 
 // preset lists the preset's workloads, which keep their full size, with the peers besides Stela.
@@ -23,22 +23,25 @@ var preset = []struct {
 	{"light-orders", []string{peerBaseline}},
 	{"continuous-backup", nil},
 	{"fleet", []string{peerBaseline}}, // Kafka would leave two cores no idle time, even at the lower rate.
-	{"mixed-reads", []string{peerBaseline, peerKafka}},
+	{"mixed-reads", []string{peerSpread, peerStelaTLS, peerBaseline, peerKafka, peerKafkaTLS}},
 	{"appends", []string{peerOneShard, peerSpread, peerBaseline, peerNATSSync, peerPostgres}},
 	{"no-linger", []string{peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync}},
 	{"one-in-flight", []string{peerBaseline, peerKafka, peerKafkaSync}},
 	{"busy-disk", []string{peerKafka}},
 	{"steady", []string{peerKafka}},
+	{"transactions", []string{peerKafka}},
+	{"commits", []string{peerKafka}},
 	// The heavy loads come last, because Stela's leaders stay spread for ten minutes after them.
 	{"bulk", []string{peerBaseline, peerKafka, peerKafkaSync}},
-	{"catch-up", []string{peerKafka}},
+	{"small-batches", []string{peerKafka}},
+	{"catch-up", []string{peerStelaTLS, peerKafka, peerKafkaTLS}},
 	{"queue", []string{peerKafka, peerRabbitMQ}},
 	{"partitions-1000", []string{peerKafka}},
 }
 
 // PresetPeers returns the names of the peers that the preset measures.
 func PresetPeers() []string {
-	return []string{peerStela, peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync, peerNATSSync, peerPostgres, peerRabbitMQ}
+	return []string{peerStela, peerOneShard, peerSpread, peerStelaTLS, peerBaseline, peerKafka, peerKafkaSync, peerKafkaTLS, peerNATSSync, peerPostgres, peerRabbitMQ}
 }
 
 func presetRounds(peers []*Peer, pairs int) (rounds []round) {

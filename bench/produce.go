@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -37,13 +38,14 @@ type producer struct {
 
 // newProducer returns a client that writes the workload's records to a topic. The caller closes it.
 func newProducer(c *Cluster, topic string, config Config, more ...kgo.Opt) (*producer, error) {
+	batchBytes := cmp.Or(config.BatchBytes, clientBatchBytes)
 	options := []kgo.Opt{
-		kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(config.Linger), kgo.ProducerBatchMaxBytes(clientBatchBytes),
+		kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(config.Linger), kgo.ProducerBatchMaxBytes(int32(batchBytes)),
 		kgo.MaxBufferedRecords(clientBuffer), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 	}
 	if config.Keys == 0 {
-		options = append(options, kgo.RecordPartitioner(kgo.UniformBytesPartitioner(stickyBytes, true, true, nil)))
+		options = append(options, kgo.RecordPartitioner(kgo.UniformBytesPartitioner(min(stickyBytes, batchBytes), true, true, nil)))
 	}
 	cl, err := connect(c, append(options, more...)...)
 	if err != nil {

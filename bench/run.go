@@ -87,6 +87,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.tail(ctx)
 	case KindTransaction:
 		return r.transactions(ctx)
+	case KindCommit:
+		return r.commits(ctx)
 	case KindCompact:
 		return r.compact(ctx)
 	case KindRelocation:

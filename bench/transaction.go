@@ -20,11 +20,16 @@ func (r *run) commitTransactions(ctx context.Context, c *Cluster, topic string) 
 	}
 	defer p.Close()
 	size := int64(r.config.Transaction)
-	r.reportProgress("warm up", 0)
-	for range r.config.Warm / size {
-		if err := p.Transaction(ctx); err != nil {
-			return err
+	err = r.warmUpWith(func() error {
+		for range r.config.Warm / size {
+			if err := p.Transaction(ctx); err != nil {
+				return err
+			}
 		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
 	}
 	f, err := r.measure(ctx, c, func(m *meter) error {
 		start, count := time.Now(), r.config.Records/size

@@ -19,6 +19,7 @@ const (
 	KindAppend      = "append"      // conditional appends to streams
 	KindTail        = "tail"        // one producer, and tailing consumers
 	KindTransaction = "transaction" // one producer that commits transactions
+	KindCommit      = "commit"      // groups that commit offsets
 	KindCompact     = "compact"     // a compacted topic shrinks while a producer goes on
 	KindRelocation  = "relocation"  // live records leave mostly dead segments while a producer goes on
 	KindSubscribe   = "subscribe"   // memory of idle subscribers, and delivery to a live one
@@ -55,6 +56,7 @@ type Config struct {
 	Keys        int           `json:"keys,omitempty"`         // number of different keys, streams or customers; 0: no keys
 	Streams     int           `json:"streams,omitempty"`      // that a fill creates, with one event each
 	Linger      time.Duration `json:"linger_ns,omitempty"`
+	BatchBytes  int           `json:"batch_bytes,omitempty"` // the largest batch; 0: Kafka's limit of 1 MiB
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
 	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers or nodes idle, or a fault is observed, for this long
@@ -91,6 +93,10 @@ func Workloads() []Config {
 			Records: 10_000_000, Warm: 1_000_000, RecordBytes: 100, Linger: 5 * time.Millisecond, Limit: limit,
 		},
 		{
+			Name: "small-batches", ID: "B1j", Title: "bulk, 1 KB, in batches of 16 KB as Java sends them by default", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Records: 1_000_000, Warm: 200_000, RecordBytes: kilobyteRecord, BatchBytes: 16 << 10, Linger: 5 * time.Millisecond, Limit: limit / 3,
+		},
+		{
 			Name: "no-linger", ID: "B3", Title: "no linger, 64 outstanding, 1 KB", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 150_000, Warm: 20_000, RecordBytes: kilobyteRecord, Outstanding: 64, Limit: limit,
 		},
@@ -117,6 +123,10 @@ func Workloads() []Config {
 		{
 			Name: "transactions", ID: "B16", Title: "transactions of 100 records, 1 KB, one after the other; latency from begin to commit", Kind: KindTransaction, Nodes: 3, Partitions: 12,
 			Records: 200_000, Warm: 20_000, RecordBytes: kilobyteRecord, Transaction: 100, Limit: limit / 3,
+		},
+		{
+			Name: "commits", ID: "B32", Title: "32 groups each commit the offsets of 12 partitions, one commit after the other", Kind: KindCommit, Nodes: 3, Partitions: 12,
+			Records: 100_000, Warm: 10_000, Clients: 32, Limit: limit / 3,
 		},
 		{
 			Name: "keyed", ID: "B6", Title: "10 k keys over 100 partitions", Kind: KindProduce, Nodes: 3, Partitions: 100,
