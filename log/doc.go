@@ -25,7 +25,7 @@
 //   - Reads: only checked data is returned. Unreadable data is never deleted, overwritten or silently skipped.
 //     The exception is a purge, which drops torn writes, and unreadable entries that all other nodes have discarded.
 //   - Memory: 32 bytes per entry of the Raft logs, Config.TailBytes, and up to Config.ReadBytes while consumers lag.
-//     Recent entries and further extents take what Config.SpareLimit allows, plus up to 32 bytes for each entry.
+//     Recent entries take what Config.SpareLimit allows, plus up to 32 bytes for each entry.
 //
 // The first write or sync that fails, or takes longer than Config.HangTimeout, ends the log. It is not retried;
 // all waiters get the error, and Config.Fatal is called. Read errors are returned. Open skips a torn write at the

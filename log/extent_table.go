@@ -8,8 +8,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// An extentTable finds extents by position and by their last use. A large cache has many thousands.
-// Its owner guards it.
+// An extentTable finds extents by position and by their last use. Its owner guards it.
 type extentTable struct {
 	bySegment map[int64][]*extent // ascending and disjoint, including those being loaded
 	byUse     list.List           // of the loaded ones, least recently used first
@@ -54,7 +53,7 @@ func (t *extentTable) remove(e *extent) {
 	if t.bySegment[number] = slices.Delete(extents, at, at+1); len(extents) == 1 {
 		delete(t.bySegment, number)
 	}
-	t.bytes, e.isOnTrial = t.bytes-e.memory, false
+	t.bytes -= e.memory
 	if e.frame != nil {
 		t.byUse.Remove(e.use)
 		e.frame.Release()

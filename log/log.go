@@ -43,18 +43,17 @@ type Config struct {
 	Incarnation  [16]byte      // of the node's disk; segments of another incarnation are rejected
 	SegmentBytes int64         // 64 KiB to 1 GiB, 0 for 64 MiB
 	TailBytes    int64         // memory for the newest entries of all shards, 0 for 32 MiB
-	ReadBytes    int64         // memory for lagging consumers if none is spare, at least 1 MiB; 0 for 128 MiB, negative for none
+	ReadBytes    int64         // memory for the extents of lagging consumers, at least 1 MiB; 0 for 128 MiB, negative for none
 	Pool         *frame.Pool   // source of all frames
-	Direct       bool          // use direct I/O for writes and read-ahead if the file system supports it
+	Direct       bool          // use direct I/O for writes and background reads if the file system supports it
 	Logger       *slog.Logger  // default: none
 	Fatal        func(error)   // called once, on its own goroutine, after a write or sync failed or hung; must end the process
 	HangTimeout  time.Duration // timeout for calls to the disk, 0 for 2 s
 	Ballast      *Ballast      // space for required writes on a full disk; nil for none
 	AcceptLoss   bool          // the newest segments may be lost, with the markers that allowed the removal of older ones
 
-	// SpareLimit returns how much memory the caches may take for the entries of the last minutes (see
-	// Shard.KeepRecent) and for extents beyond ReadBytes, given what they hold now. It is called a few
-	// times a second, and never concurrently. nil gives them none.
+	// SpareLimit returns how much memory the entries of the last minutes may take (see Shard.KeepRecent),
+	// given what they hold now. It is called a few times a second, and never concurrently. nil gives them none.
 	SpareLimit func(held int64) int64
 }
 
@@ -94,22 +93,23 @@ func (c *Config) setDefaults() error {
 
 // Log is the log of a node.
 type Log struct {
-	config      Config
-	lock        io.Closer
-	readers     *fileCache
-	tail        *tailCache
-	recent      *recentCache
-	readAhead   *readAheadCache
-	spare       *spareMemory
-	repairer    *repairer
-	writer      *writer
-	removed     *removedSegments
-	failure     logFailure
-	stats       counters
-	diskReserve reserve
-	syncLatency syncLatency
-	closing     chan struct{} // closed by Close; ends waits for disk space
-	direct      atomic.Bool   // use direct I/O; false once the file system has rejected it
+	config        Config
+	lock          io.Closer
+	readers       *fileCache
+	tail          *tailCache
+	recent        *recentCache
+	readAhead     *readAheadCache
+	wideReads     wideReads
+	repairer      *repairer
+	writer        *writer
+	removed       *removedSegments
+	failure       logFailure
+	stats         counters
+	diskReserve   reserve
+	syncLatency   syncLatency
+	closing       chan struct{} // closed by Close; ends waits for disk space
+	direct        atomic.Bool   // use direct I/O; false once the file system has rejected it
+	noDirectReads atomic.Bool   // the file system has rejected a direct read
 
 	mu     sync.Mutex // guards shards
 	shards map[record.Shard]*Shard
@@ -138,7 +138,6 @@ func Open(config Config) (*Log, error) {
 	}
 	l.readAhead = newReadAheadCache(l, config.ReadBytes)
 	l.recent = newRecentCache(l)
-	l.spare = &spareMemory{log: l, wake: make(chan struct{}, 1)}
 	l.repairer = newRepairer(l)
 	l.readers.onRepair = l.repairer.onHeaderCorrected
 	l.direct.Store(config.Direct)
@@ -206,7 +205,7 @@ func (l *Log) start(r *recovery, active *segmentOutput) {
 	if !l.config.AcceptLoss { // FindDamage must still see the damaged headers.
 		l.repairer.start()
 	}
-	l.spare.done.Go(l.spare.run) // until Close
+	l.recent.done.Go(l.recent.run) // until Close
 }
 
 // Shard returns a shard of the log. Calls with the same number return the same Shard; any number is
@@ -332,7 +331,7 @@ func (l *Log) Close() error {
 	err := l.writer.close()
 	l.failure.set(ErrClosed)
 	l.wakeAll()
-	l.spare.done.Wait()
+	l.recent.done.Wait()
 	l.tail.close()
 	l.readAhead.close()
 	l.readers.close()

@@ -53,21 +53,20 @@ func (s *Shard) pinStored(info EntryInfo) (payload []byte, f *frame.Frame, err e
 	if payload, f, ok := s.log.tail.get(info.Position); ok {
 		return payload, f, nil
 	}
-	h, err := s.log.reader(info.Position)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer s.log.readers.release(h)
 	f = s.log.config.Pool.Get(int(min(info.Bytes, segment.MaxBytes)))
 	buffer := f.BytesWithPrefix(segment.HeaderBytes)
 	_, offset := segment.SplitPosition(info.Position)
-	n, err := readAt(h.Source, buffer, offset)
-	if err == nil {
-		var header segment.Header
-		if header, payload, err = h.CheckRecord(buffer[:n], info.Position); err == nil {
-			err = s.checkIdentity(h, &header, info.Index, info.Term)
+	err = s.log.readChecked(info.Position, func(h *reader) error {
+		n, err := readAt(h.Source, buffer, offset)
+		if err != nil {
+			return err
 		}
-	}
+		var header segment.Header
+		if header, payload, err = h.CheckRecord(buffer[:n], info.Position); err != nil {
+			return err
+		}
+		return s.checkIdentity(h, &header, info.Index, info.Term)
+	})
 	if err != nil {
 		f.Release()
 		return nil, nil, fmt.Errorf("read entry %d of shard %d: %w", info.Index, s.number, err)
@@ -104,12 +103,11 @@ func (s *Shard) PinTail(i record.Index, term record.Term) (tail []byte, f *frame
 		copy(f.Bytes(), retained)
 		return f.Bytes(), f, nil
 	}
-	h, err := s.log.reader(at.position)
-	if err == nil {
-		defer s.log.readers.release(h)
-		header := segment.Header{Position: at.position, PayloadBytes: at.payloadBytes, TailBytes: at.tailBytes, TailCRC: at.tailCRC}
+	header := segment.Header{Position: at.position, PayloadBytes: at.payloadBytes, TailBytes: at.tailBytes, TailCRC: at.tailCRC}
+	err = s.log.readChecked(at.position, func(h *reader) (err error) {
 		tail, err = h.ReadTail(&header, f.Bytes())
-	}
+		return err
+	})
 	if err == nil {
 		return tail, f, nil
 	}
@@ -133,22 +131,11 @@ func (s *Shard) ReadTail(i record.Index, pos record.Position) (tail []byte, f *f
 		}
 		return payload[len(payload)-n:], f, nil
 	}
-	h, err := s.log.reader(pos)
+	err = s.log.readChecked(pos, func(h *reader) (err error) {
+		_, tail, f, err = s.readFooter(h, i, pos)
+		return err
+	})
 	if err != nil {
-		return nil, nil, err
-	}
-	defer s.log.readers.release(h)
-	_, offset := segment.SplitPosition(pos)
-	header, err := h.ReadHeader(offset)
-	if err == nil {
-		err = s.checkIdentity(h, &header, i, 0)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("read entry %d of shard %d: %w", i, s.number, err)
-	}
-	f = s.log.config.Pool.Get(int(header.TailBytes))
-	if tail, err = h.ReadTail(&header, f.Bytes()); err != nil {
-		f.Release()
 		return nil, nil, fmt.Errorf("read the tail of entry %d of shard %d: %w", i, s.number, err)
 	}
 	return tail, f, nil
@@ -226,6 +213,7 @@ func (s *Shard) cached(pos record.Position) ([]byte, *frame.Frame, bool) {
 func (l *Log) uncache(number int64) {
 	l.readAhead.removeSegment(number)
 	l.recent.removeSegment(number)
+	l.wideReads.removeSegment(number)
 }
 
 // slicePayload returns a part of a payload in memory. After an error it has released the frame.
@@ -237,40 +225,47 @@ func slicePayload(payload []byte, f *frame.Frame, i record.Index, start, bytes u
 	return payload[start : start+bytes : start+bytes], f, nil
 }
 
-func (s *Shard) readDisk(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
-	h, err := s.log.reader(pos)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer s.log.readers.release(h)
-	b, f, err := s.readRun(h, i, pos, start, bytes)
+func (s *Shard) readDisk(i record.Index, pos record.Position, start, bytes uint32) (b []byte, f *frame.Frame, err error) {
+	err = s.log.readChecked(pos, func(h *reader) (err error) {
+		b, f, err = s.readRun(h, i, pos, start, bytes)
+		return err
+	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("read %d bytes at %d of entry %d of shard %d: %w", bytes, start, i, s.number, err)
 	}
 	return b, f, nil
 }
 
+// readFooter reads an entry's header and tail from disk. The caller releases f.
+func (s *Shard) readFooter(h *reader, i record.Index, pos record.Position) (header segment.Header, tail []byte, f *frame.Frame, err error) {
+	_, offset := segment.SplitPosition(pos)
+	if header, err = h.ReadHeader(offset); err == nil {
+		err = s.checkIdentity(h, &header, i, 0)
+	}
+	if err != nil {
+		return header, nil, nil, err
+	}
+	f = s.log.config.Pool.Get(int(header.TailBytes))
+	if tail, err = h.ReadTail(&header, f.Bytes()); err != nil {
+		f.Release()
+		return header, nil, nil, err
+	}
+	return header, tail, f, nil
+}
+
 // readRun reads a part of an entry from disk. It reads the header and the footer first, to check the batches
 // against them.
 func (s *Shard) readRun(h *reader, i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
-	_, offset := segment.SplitPosition(pos)
-	header, err := h.ReadHeader(offset)
+	header, tail, tailFrame, err := s.readFooter(h, i, pos)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := s.checkIdentity(h, &header, i, 0); err != nil {
-		return nil, nil, err
-	}
+	defer tailFrame.Release()
 	body := header.PayloadBytes - header.TailBytes
 	if header.Kind != segment.KindCommand || uint64(start)+uint64(bytes) > uint64(body) {
 		return nil, nil, fmt.Errorf("entry of kind %d with %d bytes of batches: %w", header.Kind, body, ErrNotFound)
 	}
-	tailFrame := s.log.config.Pool.Get(int(header.TailBytes))
-	defer tailFrame.Release()
-	tail, err := h.ReadTail(&header, tailFrame.Bytes())
-	if err != nil {
-		return nil, nil, err
-	}
+	_, offset := segment.SplitPosition(pos)
 	f := s.log.config.Pool.Get(int(bytes))
 	n, err := readAt(h.Source, f.Bytes(), offset+segment.HeaderBytes+int64(start))
 	if err == nil {

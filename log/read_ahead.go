@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -23,29 +22,25 @@ const (
 )
 
 // readAheadCache reads ahead of consumers that lag behind the tail cache. Consumers read the log in the order in
-// which it was written, and disks are fastest with large reads. The extents stay for other partitions and
-// other readers, until they are old or the least recently used one has to make room.
+// which it was written, and disks are fastest with large reads. Extents are read through the page cache, so
+// this cache only has to hold what its readers are about to use, and evicts the least recently used extent.
 //
 // Extents contain only checked, durable records. Positions are never reused, so only a purge or a removal makes an
 // extent stale. After any error the extent is simply not cached, and readers fall back to Shard.Read.
 type readAheadCache struct {
-	log               *Log
-	floor             int64       // the limit without spare memory, in bytes; 0 disables the cache
-	pool              *frame.Pool // a separate pool: its frame sizes differ from those of producers
-	directUnsupported atomic.Bool // the file system does not support direct reads
+	log   *Log
+	limit int64       // for extents.bytes; 0 disables the cache
+	pool  *frame.Pool // a separate pool: its frame sizes differ from those of producers
 
-	mu          sync.Mutex // guards the fields below and all extents
-	extents     extentTable
-	limit       int64     // for extents.bytes; never below floor
-	now         time.Time // of the last load or resize; a look at the clock would cost as much as a hit
-	trials      []*extent // the newest loaded ones, oldest first; some may have been removed
-	trialMemory int64     // of those
-	hitRatio    int64     // of hitRatioScale; a moving average in which each trial counts for an eighth
-	misses      int64     // while hitRatio is low
-	missedAt    time.Time // when an extent was last loaded, or not loaded because of hitRatio
-	loading     int
-	closed      bool
-	done        chan struct{} // closed when the last load ends after close
+	mu       sync.Mutex // guards the fields below and all extents
+	extents  extentTable
+	hitRatio int64       // of hitRatioScale; a moving average in which each evicted extent counts for an eighth
+	misses   int64       // while hitRatio is low
+	wasRead  bool        // since idle was last set
+	idle     *time.Timer // runs while the pool has memory, and is nil otherwise
+	loading  int
+	closed   bool
+	done     chan struct{} // closed when the last load ends after close
 
 	entryLoaders int // goroutines in loadEntries
 }
@@ -63,12 +58,10 @@ type extent struct {
 	frame       *frame.Frame    // holds the data from start on; nil until it is loaded
 	commands    []cachedCommand // ascending
 	use         *list.Element   // in extentTable.byUse; nil until it is loaded
-	usedAt      time.Time
-	batchBytes  int64 // total size of the batches
-	bytesServed int64 // total bytes served, possibly the same ones repeatedly
-	wasUsed     bool  // data was served
-	isStale     bool  // its segment was removed or purged
-	isOnTrial   bool  // see trialBytes; false once it is removed
+	batchBytes  int64           // total size of the batches
+	bytesServed int64           // total bytes served, possibly the same ones repeatedly
+	wasUsed     bool            // data was served
+	isStale     bool            // its segment was removed or purged
 }
 
 // A cachedCommand locates a command in an extent.
@@ -79,10 +72,10 @@ type cachedCommand struct {
 	body     uint32 // size of its batches
 }
 
-func newReadAheadCache(l *Log, floor int64) *readAheadCache {
-	floor = max(floor, 0)
+func newReadAheadCache(l *Log, limit int64) *readAheadCache {
+	limit = max(limit, 0)
 	return &readAheadCache{
-		log: l, floor: floor, limit: floor, pool: l.config.Pool.NewSibling(min(floor, spareBufferBytes)),
+		log: l, limit: limit, pool: l.config.Pool.NewSibling(min(limit, spareBufferBytes)),
 		extents: extentTable{bySegment: map[int64][]*extent{}}, hitRatio: hitRatioScale, done: make(chan struct{}),
 	}
 }
@@ -192,7 +185,7 @@ func (a *readAheadCache) markUsed(e *extent) int {
 
 // touch puts off the eviction of an extent. The caller holds a.mu.
 func (a *readAheadCache) touch(e *extent) {
-	if e.usedAt = a.now; e.use != nil {
+	if a.wasRead = true; e.use != nil {
 		a.extents.byUse.MoveToBack(e.use)
 	}
 }
@@ -281,8 +274,8 @@ func (a *readAheadCache) addExtent(from, bound record.Position, bytes, prefetch 
 		previous.frame.Retain()
 		partial = partialRecord{frame: previous.frame, bytes: previous.frame.Bytes()[from-previous.start:]}
 	}
-	if a.extents.bytes == 0 {
-		a.log.spare.signal()
+	if a.wasRead = true; a.idle == nil {
+		a.idle = time.AfterFunc(readAheadIdleTimeout, a.releaseIdle)
 	}
 	e = &extent{start: from, end: end, bound: bound, memory: memory, prefetch: prefetch, loaded: make(chan struct{})}
 	a.extents.add(e)
@@ -300,7 +293,9 @@ func (a *readAheadCache) removeSegment(number int64) {
 // close releases all extents and waits for the current loads, unless the disk hangs.
 func (a *readAheadCache) close() {
 	a.mu.Lock()
-	a.closed = true
+	if a.closed = true; a.idle != nil {
+		a.idle.Stop()
+	}
 	for number := range a.extents.bySegment {
 		a.extents.removeSegment(number)
 	}

@@ -3,13 +3,14 @@ package log
 import (
 	"errors"
 	"fmt"
-	"syscall"
-	"time"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
+
+// errNoRoom ends the load of an extent for which the cache or the system has no memory.
+var errNoRoom = errors.New("no memory for the extent")
 
 // A partialRecord is the beginning of an extent's first record, which did not fit in the previous extent. frame
 // is retained for the loading goroutine; it may be nil.
@@ -79,12 +80,10 @@ func (a *readAheadCache) finishLoad(e *extent, f *frame.Frame, commands []cached
 			f.Release()
 		}
 	} else {
-		a.now = time.Now()
-		e.frame, e.commands, e.usedAt, e.use = f, commands, a.now, a.extents.byUse.PushBack(e)
+		e.frame, e.commands, e.use = f, commands, a.extents.byUse.PushBack(e)
 		for i := range commands {
 			e.batchBytes += int64(commands[i].body)
 		}
-		a.beginTrial(e)
 		a.log.stats.extents.Add(1)
 	}
 	if a.closed && a.loading == 0 {
@@ -95,28 +94,21 @@ func (a *readAheadCache) finishLoad(e *extent, f *frame.Frame, commands []cached
 // read reads the data of an extent after the partial record. If the extent's first record is larger than the
 // extent, it reads that whole record.
 func (a *readAheadCache) read(file *segment.File, e *extent, partial partialRecord) (*frame.Frame, error) {
-	f := a.pool.Get(int(e.end - e.start))
-	n := 0
 	if partial.frame != nil {
-		n = copy(f.Bytes(), partial.bytes)
-		partial.frame.Release()
+		defer partial.frame.Release()
 	}
-	f, n, err := a.readMissing(file, e.start, f, n)
+	f, err := a.readMissing(file, e.start, int(e.end-e.start), partial.bytes)
 	if err != nil {
 		return nil, err
 	}
 	header, err := segment.ParseHeader(f.Bytes(), e.start, file.Seed)
-	isFull := n == int(e.end-e.start)
-	if size := header.Size(); err == nil && isFull && size > int64(n) && size <= int64(e.bound-e.start) {
+	n := len(f.Bytes())
+	if size := header.Size(); err == nil && n == int(e.end-e.start) && size > int64(n) && size <= int64(e.bound-e.start) {
+		defer f.Release()
 		if !a.growExtent(e, size) {
-			f.Release()
-			return nil, fmt.Errorf("record of %d bytes at %d exceeds the cache: %w", size, e.start, ErrNotFound)
+			return nil, errNoRoom
 		}
-		large := a.pool.Get(int(size))
-		copy(large.Bytes(), f.Bytes())
-		f.Release()
-		f, _, err = a.readMissing(file, e.start, large, n)
-		return f, err
+		return a.readMissing(file, e.start, int(size), f.Bytes())
 	}
 	return f, nil
 }
@@ -134,63 +126,36 @@ func (a *readAheadCache) growExtent(e *extent, size int64) bool {
 	return true
 }
 
-// readMissing fills a frame whose first have bytes are valid with the data from position at. It shrinks the frame
-// at the end of the file, and releases it after an error.
-func (a *readAheadCache) readMissing(file *segment.File, at record.Position, f *frame.Frame, have int) (*frame.Frame, int, error) {
+// readMissing returns a frame with some bytes from position at, fewer at the end of the file. It reads only
+// what follows the known ones.
+func (a *readAheadCache) readMissing(file *segment.File, at record.Position, bytes int, known []byte) (*frame.Frame, error) {
+	f := a.pool.TryGet(bytes)
+	if f == nil {
+		return nil, errNoRoom
+	}
 	_, offset := segment.SplitPosition(at)
-	if have < len(f.Bytes()) {
+	have := copy(f.Bytes(), known)
+	if have < bytes {
 		n, err := a.readFile(file.Path, f.Bytes()[have:], offset+int64(have))
 		if err != nil {
 			f.Release()
-			return nil, 0, err
+			return nil, err
 		}
 		a.log.stats.extentBytes.Add(int64(n))
 		have += n
 	}
 	f.Resize(have)
-	return f, have, nil
+	return f, nil
 }
 
-// readFile reads up to len(b) bytes at offset. It uses direct I/O if the log does, since the page cache
-// would only hold a second copy.
-func (a *readAheadCache) readFile(path string, b []byte, offset int64) (n int, err error) {
-	if !a.log.direct.Load() {
-		file, err := a.log.config.FS.Open(path)
-		if err != nil {
-			return 0, fmt.Errorf("open segment %s: %w", path, err)
-		}
-		defer func() { _ = file.Close() }() // read-only
-		return readAt(file, b, offset)
-	}
-	return a.log.readDirect(path, b, offset)
-}
-
-// readDirect reads up to len(b) bytes at offset, with direct I/O if the file system supports it. Address, length
-// and offset must then be aligned.
-func (l *Log) readDirect(path string, b []byte, offset int64) (n int, err error) {
-	fs := l.config.FS
-	file, err := fs.Open(path)
+// readFile reads up to len(b) bytes at offset through the page cache. It opens the file each time, so that
+// a load neither delays a removal nor changes how the kernel reads ahead for other readers.
+func (a *readAheadCache) readFile(path string, b []byte, offset int64) (int, error) {
+	file, err := a.log.config.FS.Open(path)
 	if err != nil {
 		return 0, fmt.Errorf("open segment %s: %w", path, err)
 	}
 	defer func() { _ = file.Close() }() // read-only
-	if vectors, ok := fs.(VectorFS); ok && !l.readAhead.directUnsupported.Load() {
-		direct := vectors.Vector(file)
-		alignment, err := direct.SetDirect(true)
-		if err == nil && maxAlignment%alignment == 0 {
-			n, err := readAt(direct, b, offset)
-			if !errors.Is(err, syscall.EINVAL) {
-				return n, err
-			}
-			if n > 0 { // the file does not end at a sector boundary
-				return n, nil
-			}
-		}
-		l.readAhead.directUnsupported.Store(true)
-		if _, err := direct.SetDirect(false); err != nil {
-			return 0, fmt.Errorf("disable direct I/O: %w", err)
-		}
-	}
 	return readAt(file, b, offset)
 }
 

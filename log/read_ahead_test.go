@@ -438,20 +438,39 @@ func TestIdleExtentsAreReleased(t *testing.T) {
 		runs := lagReaders(t, l, 400, 3000)
 		for range 10 {
 			runs[0].check(t)
-			time.Sleep(cacheAge / 2)
+			time.Sleep(readAheadIdleTimeout / 2)
 		}
 		if stats := l.Stats().Extents; stats.Loaded != 1+prefetchExtents || stats.Memory == 0 {
 			t.Errorf("while in use: %+v", stats)
 		}
-		time.Sleep(cacheAge)
+		time.Sleep(2 * readAheadIdleTimeout)
 		if stats := l.Stats().Extents; stats.Memory != 0 {
 			t.Errorf("when idle: %+v", stats)
 		}
 		runs[0].check(t)
-		time.Sleep(2 * cacheAge)
-		if stats := l.Stats().Extents; stats.Memory != 0 || stats.Loaded != 2*(1+prefetchExtents) {
+		time.Sleep(3 * readAheadIdleTimeout)
+		if stats := l.Stats().Extents; l.readAhead.pool.Bytes() != 0 || stats.Loaded != 2*(1+prefetchExtents) {
 			t.Errorf("the second time: %+v", stats)
 		}
+	})
+}
+
+// A reader of a few small runs, such as the upload of a quiet topic, must not take the extents from later readers.
+func TestThrashingIsForgotten(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		config := testConfig(vfs.NewMem())
+		config.SegmentBytes, config.ReadBytes = 1<<20, 2<<20
+		l := open(t, config)
+		runs := lagReaders(t, l, 3000, 3000)
+		random := rand.New(rand.NewPCG(1, 1))
+		for range 200 {
+			runs[random.IntN(len(runs))].check(t)
+		}
+		if l.Stats().DiskReads == 0 {
+			t.Fatal("the scattered reads still load extents")
+		}
+		time.Sleep(3 * readAheadIdleTimeout)
+		wantDiskReads(t, l, runs[:500], 0)
 	})
 }
 
@@ -544,32 +563,21 @@ func TestNoExtents(t *testing.T) {
 	}
 }
 
-// A log with direct I/O also reads with direct I/O, and falls back to the page cache if the file system rejects
-// it.
-func TestExtentsWithDirectIO(t *testing.T) {
-	for name, refuse := range map[string]func(*strictDisk){
-		"allowed":                    func(*strictDisk) {},
-		"refused for a file":         func(d *strictDisk) { d.refuseOpen.Store(true) },
-		"refused when it is read":    func(d *strictDisk) { d.refuseRead.Store(true) },
-		"refused when it is written": func(d *strictDisk) { d.refuseWrite.Store(true) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			config, disk := directConfig(vfs.NewMem())
-			config.SegmentBytes = 8 << 20
-			refuse(disk)
-			l := open(t, config)
-			var runs []run
-			for _, n := range []int{100, 700_000, 700_000, 3_000_000, 10, 2_000_000} {
-				runs = append(runs, appendExpected(t, l.Shard(1), n))
-			}
-			waitUntilIdle(t, l)
-			for i := range runs {
-				runs[i].check(t)
-			}
-			if direct := disk.reads.Load() > 0; direct != (name == "allowed") || l.Stats().Extents.Hits != int64(len(runs)) {
-				t.Errorf("%d reads past the page cache, %+v", disk.reads.Load(), l.Stats().Extents)
-			}
-		})
+// The kernel keeps what consumers have read, although the writes bypass it.
+func TestExtentsUseThePageCache(t *testing.T) {
+	config, disk := directConfig(vfs.NewMem())
+	config.SegmentBytes = 8 << 20
+	l := open(t, config)
+	var runs []run
+	for _, n := range []int{100, 700_000, 700_000, 3_000_000, 10, 2_000_000} {
+		runs = append(runs, appendExpected(t, l.Shard(1), n))
+	}
+	waitUntilIdle(t, l)
+	for i := range runs {
+		runs[i].check(t)
+	}
+	if disk.direct.Load() == 0 || disk.reads.Load() > 0 || l.Stats().Extents.Hits != int64(len(runs)) {
+		t.Errorf("%d writes and %d reads past the page cache, %+v", disk.direct.Load(), disk.reads.Load(), l.Stats().Extents)
 	}
 }
 
@@ -590,7 +598,8 @@ func TestExtentsOnRealDisk(t *testing.T) {
 	if stats := l.Stats(); stats.DiskReads != 0 || stats.Extents.Hits != int64(len(runs)) {
 		t.Errorf("%d reads of single entries, %+v", stats.DiskReads, stats.Extents)
 	}
-	if !l.direct.Load() || l.readAhead.directUnsupported.Load() {
+	noError(t, l.CheckSegment(t.Context(), 1, func(int) error { return nil }))
+	if !l.direct.Load() || l.noDirectReads.Load() {
 		text := "\n*** NOT TESTED: READING PAST THE PAGE CACHE; this file system has no O_DIRECT: set TMPDIR to one that has ***\n"
 		if os.Getenv("CI") == "true" {
 			t.Fatal(text)

@@ -16,12 +16,17 @@ const (
 	// ReadAheadBytes is about how far ReadSequential reads beyond the run that it was asked for.
 	ReadAheadBytes = prefetchExtents * extentBytes
 
+	// ReadCostBytes is about how many bytes a disk transfers in the time that one more read takes.
+	ReadCostBytes = 2 * maxPlannedGap
+
 	// maxPlannedGap is the largest gap before a run that is read and not skipped. It doubles for a run
 	// below tinyRunBytes: such runs are so many that they would use up a cloud volume's reads per second.
 	maxPlannedGap = 16 << 10
 	tinyRunBytes  = 2 << 10
-	// maxAnnouncedBytes bounds one request to the kernel, which ignores what exceeds the device's limit.
-	maxAnnouncedBytes = 256 << 10
+	// The kernel ignores the part of a request that exceeds the device's limit, so the rest of a range is
+	// requested again after every minDeviceBytes. maxAnnouncedBytes bounds the pages that it looks up each time.
+	minDeviceBytes    = 256 << 10
+	maxAnnouncedBytes = 1 << 20
 )
 
 // Footprint estimates how much of the log a run takes. The first run of an entry accounts for the
@@ -50,7 +55,7 @@ func rangeOf(run *index.Run) logRange {
 // isNear reports whether a read that has reached a position should go on through the range.
 func (r logRange) isNear(at record.Position) bool {
 	if r.end-r.start < tinyRunBytes {
-		return r.start-at <= 2*maxPlannedGap
+		return r.start-at <= ReadCostBytes
 	}
 	return r.start-at <= maxPlannedGap
 }
@@ -106,7 +111,7 @@ func (l *Log) announce(number int64, ranges []logRange) {
 			joined.end = max(joined.end, ranges[0].end)
 		}
 		l.stats.plannedBytes.Add(int64(joined.end - joined.start))
-		for at := joined.start; at < joined.end; at += maxAnnouncedBytes {
+		for at := joined.start; at < joined.end; at += minDeviceBytes {
 			_, offset := segment.SplitPosition(at)
 			l.stats.plannedReads.Add(1)
 			_ = h.file.Prefetch(offset, int64(min(joined.end-at, maxAnnouncedBytes))) // Pebble returns an error even on success.

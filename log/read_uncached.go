@@ -1,7 +1,10 @@
 package log
 
 import (
+	"errors"
+	"fmt"
 	"io"
+	"syscall"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
@@ -23,14 +26,31 @@ func (s *Shard) ReadUncached(i record.Index, pos record.Position, start, bytes u
 		return slicePayload(payload, f, i, start, bytes)
 	}
 	if l := s.log; bytes >= minUncachedBytes && l.direct.Load() && !l.closed.Load() && pos < l.tail.startPosition() {
-		number := SegmentOf(pos)
-		path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
-		file := &reader{File: l.readers.describe(directReader{l, path}, path, number)}
-		if b, f, err := s.readRun(file, i, pos, start, bytes); err == nil {
+		if b, f, err := s.readRun(l.directFile(SegmentOf(pos)), i, pos, start, bytes); err == nil {
 			return b, f, nil
 		}
 	}
 	return s.Read(i, pos, start, bytes) // also tells damage from a removed segment, and repairs it
+}
+
+// readChecked calls a function that reads and verifies bytes of the segment at a position. The kernel may
+// have cached a page before a direct write filled it, so only what also fails without the page cache is damage.
+func (l *Log) readChecked(pos record.Position, read func(*reader) error) error {
+	h, err := l.reader(pos)
+	if err != nil {
+		return err
+	}
+	defer l.readers.release(h)
+	if err = read(h); IsDamage(err) && l.direct.Load() && read(l.directFile(h.Number)) == nil {
+		return nil
+	}
+	return err
+}
+
+// directFile returns a reader that bypasses the page cache, and needs no release.
+func (l *Log) directFile(number int64) *reader {
+	path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
+	return &reader{File: l.readers.describe(directReader{l, path}, path, number)}
 }
 
 // A directReader reads any range of a segment with direct I/O.
@@ -57,4 +77,33 @@ func (r directReader) ReadAt(b []byte, offset int64) (n int, err error) {
 		}
 	}
 	return n, nil
+}
+
+// readDirect reads up to len(b) bytes at offset, with direct I/O if the file system supports it. Address, length
+// and offset must then be aligned.
+func (l *Log) readDirect(path string, b []byte, offset int64) (n int, err error) {
+	fs := l.config.FS
+	file, err := fs.Open(path)
+	if err != nil {
+		return 0, fmt.Errorf("open segment %s: %w", path, err)
+	}
+	defer func() { _ = file.Close() }() // read-only
+	if vectors, ok := fs.(VectorFS); ok && !l.noDirectReads.Load() {
+		direct := vectors.Vector(file)
+		alignment, err := direct.SetDirect(true)
+		if err == nil && maxAlignment%alignment == 0 {
+			n, err := readAt(direct, b, offset)
+			if !errors.Is(err, syscall.EINVAL) {
+				return n, err
+			}
+			if n > 0 { // the file does not end at a sector boundary
+				return n, nil
+			}
+		}
+		l.noDirectReads.Store(true)
+		if _, err := direct.SetDirect(false); err != nil {
+			return 0, fmt.Errorf("disable direct I/O: %w", err)
+		}
+	}
+	return readAt(file, b, offset)
 }

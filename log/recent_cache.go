@@ -13,16 +13,18 @@ import (
 )
 
 // recentCache keeps commands for consumers after they have left the tail cache, in memory that
-// nothing else needs (see spareMemory). A goroutine packs copies of them into large chunks, so
+// nothing else needs (Config.SpareLimit). A goroutine packs copies of them into large chunks, so
 // that appends never wait for fresh memory, and evicting a chunk really frees it.
 type recentCache struct {
 	log  *Log
 	pool *frame.Pool
+	wake chan struct{} // tells the goroutine that there are entries to copy
+	done sync.WaitGroup
 
 	// filling is held while the cache is changed, so that a segment cannot be purged between the
 	// copying of an entry and its publication. It is locked before mu, and guards the next fields.
 	filling    sync.Mutex
-	limit      int64     // its part of the spare memory
+	limit      int64     // from Config.SpareLimit
 	growAfter  time.Time // when the cache may next touch fresh memory
 	spareSince time.Time // when the pool last had no spare chunk
 
@@ -54,7 +56,7 @@ type recentEntry struct {
 
 func newRecentCache(l *Log) *recentCache {
 	return &recentCache{
-		log: l, pool: l.config.Pool.NewSibling(math.MaxInt64),
+		log: l, pool: l.config.Pool.NewSibling(math.MaxInt64), wake: make(chan struct{}, 1),
 		chunksByShard: map[record.Shard][]*chunk{},
 	}
 }

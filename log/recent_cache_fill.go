@@ -13,6 +13,10 @@ const (
 	RecentChunkBytes = 8 << 20
 	// recentWakeBytes is how much is appended before the entries are copied together.
 	recentWakeBytes = 2 << 20
+	// spareCheckInterval is how often the cache asks for its limit while it holds memory.
+	spareCheckInterval = 250 * time.Millisecond
+	// cacheAge is how long the cache keeps an entry after it was written.
+	cacheAge = 5 * time.Minute
 
 	// The cache spends at most one part in growthDivisor of the time on first touches of memory. On
 	// virtual machines that return free pages to their host, those cost several times as much as
@@ -41,7 +45,33 @@ func (r *recentCache) add(items []queuedRecord, memory int64, keep bool) {
 	r.sinceWake += memory
 	if len(r.pending) > 0 && r.sinceWake >= min(recentWakeBytes, r.log.config.TailBytes/4) {
 		r.sinceWake = 0
-		r.log.spare.signal()
+		select {
+		case r.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// run fills and resizes the cache until the log closes. No timer runs while the cache is empty.
+func (r *recentCache) run() {
+	var check <-chan time.Time
+	for {
+		select {
+		case <-r.wake:
+			if check == nil {
+				r.resize(r.log.config.SpareLimit(r.pool.Bytes()))
+				check = time.After(spareCheckInterval)
+			}
+			r.copyPending()
+		case <-check:
+			r.resize(r.log.config.SpareLimit(r.pool.Bytes()))
+			if check = nil; r.pool.Bytes() > 0 {
+				check = time.After(spareCheckInterval)
+			}
+		case <-r.log.closing:
+			r.resize(0)
+			return
+		}
 	}
 }
 
@@ -120,7 +150,12 @@ func (r *recentCache) chunkFor(e recentEntry) *chunk {
 	if !r.canAllocate() {
 		return nil
 	}
-	c := &chunk{frame: r.allocate(), shard: e.shard, start: e.position}
+	f := r.allocate()
+	if f == nil {
+		r.limit = r.pool.Bytes() // The cache reuses its own chunks until the next resize.
+		return nil
+	}
+	c := &chunk{frame: f, shard: e.shard, start: e.position}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.chunks, r.chunksByShard[e.shard] = append(r.chunks, c), append(r.chunksByShard[e.shard], c)
@@ -138,11 +173,11 @@ func (r *recentCache) canAllocate() bool {
 	return r.pool.IdleBytes() > 0 || r.hasRoom() && !time.Now().Before(r.growAfter)
 }
 
-// allocate returns a frame for a chunk. If its memory is fresh, the time that the system takes to
+// allocate returns a frame for a chunk, or nil. If its memory is fresh, the time that the system takes to
 // provide it postpones further growth. The caller holds r.filling.
 func (r *recentCache) allocate() *frame.Frame {
 	start, before := time.Now(), r.pool.Bytes()
-	f := r.pool.Get(RecentChunkBytes - frame.Prefix)
+	f := r.pool.TryGet(RecentChunkBytes - frame.Prefix)
 	if r.pool.Bytes() <= before {
 		return f
 	}

@@ -70,6 +70,9 @@ func (l *Log) copyEdited(file vfs.File, number, end int64, edits []purgeEdit) er
 		return err
 	}
 	defer l.readers.release(r)
+	if l.direct.Load() { // The copy is not verified, so it must not take an outdated page from the page cache.
+		r = l.directFile(number)
+	}
 	w := bufio.NewWriterSize(syncingWriter{file}, int(min(end, copyStepBytes)))
 	at := int64(0)
 	for i := range edits {

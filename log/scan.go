@@ -129,6 +129,11 @@ func (s *Shard) readTail(h *segment.Header, dst []byte) ([]byte, error) {
 // tailOf reads an entry's tail into dst. If it is damaged, it gets the entry from another node.
 func (s *Shard) tailOf(r *reader, h *segment.Header, dst []byte) ([]byte, error) {
 	dst, err := r.ReadTail(h, dst)
+	if IsDamage(err) && s.log.direct.Load() { // See readChecked.
+		if tail, directErr := s.log.directFile(r.Number).ReadTail(h, dst); directErr == nil {
+			return tail, nil
+		}
+	}
 	if err == nil {
 		return dst, nil
 	}

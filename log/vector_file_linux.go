@@ -98,6 +98,12 @@ func writeOnce(fd int, buffers [][]byte, offset int64, flags int) (int, error) {
 	return unix.Pwritev2(fd, buffers, offset, flags)
 }
 
+// IsCached implements CacheProbe.
+func (f osFile) IsCached(offset int64) bool {
+	_, err := unix.Preadv2(int(f.Fd()), [][]byte{make([]byte, 1)}, offset, unix.RWF_NOWAIT)
+	return !errors.Is(err, unix.EAGAIN)
+}
+
 // Shrink implements VectorFile.
 func (f osFile) Shrink(bytes int64) error {
 	if err := unix.Ftruncate(int(f.Fd()), bytes); err != nil {

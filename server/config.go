@@ -82,8 +82,8 @@ type Config struct {
 	ScrubBytes   int64 // of the log that are read each second to find and repair damage; default 8 MiB; -1 for none
 	IndexBytes   int64 // of Pebble's block cache; default 128 MiB
 
-	// RecentBytes is the most memory for what the node wrote as a leader in the last minutes, and for what
-	// it read beyond ReadBytes. On Linux the node stays within a share of the free memory too. Default and -1: none.
+	// RecentBytes is the most memory for what the node wrote as a leader in the last minutes.
+	// On Linux the node stays within a share of the free memory too. Default and -1: none.
 	// FreeMemory sets no limit besides that share.
 	RecentBytes int64
 

@@ -349,9 +349,6 @@ func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, h
 		held.Release()
 	} else {
 		f.result.frames = append(f.result.frames, held)
-		if f.planned.isWide {
-			f.broker.config.Log.KeepForOthers(run.Position)
-		}
 	}
 	if got.Batches == nil {
 		got.Batches = make([][]byte, 0, len(f.runs))

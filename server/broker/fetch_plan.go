@@ -48,8 +48,7 @@ type plannedPartition struct {
 	rewritten bool
 	density   float64 // the share of the log that its next runs fill
 	method    readMethod
-	isWide    bool // its method loads mostly what other readers will want
-	announced int  // how many of the runs the kernel is loading
+	announced int // how many of the runs the kernel is loading
 	// until is where the fetch leaves the partition, or 0. The next plan joins the reads of further
 	// small runs with those of their neighbours in other partitions.
 	until record.Offset
@@ -92,7 +91,10 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 		}
 	}
 	if density < log.DenseShare {
-		f.keepWideReads(plan, request)
+		for i := range plan.partitions {
+			plan.partitions[i].method = readRuns
+		}
+		f.loadWidely(plan, request)
 	}
 	var reads log.ReadPlan
 	for i := range plan.partitions {

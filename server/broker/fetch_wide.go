@@ -1,68 +1,115 @@
 package broker
 
 import (
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/log"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/log/record"
 )
 
 // Each member of a group wants too little of the log to read all of it, but together they want most of it.
-// Their runs lie side by side, so the first member reads whole extents, and the others find their runs in memory.
+// Their runs lie side by side, so the first member loads the whole log into the page cache, where the others
+// find their runs.
 
 const (
-	// neighbourWindow is how long a partition counts as being read after a fetch.
-	neighbourWindow = 10 * time.Second
+	// neighbourSeconds is how long a partition counts as being read after a fetch.
+	neighbourSeconds = 10
 	// neighboursPerReader is how many of a topic's partitions are expected to be wanted for each one that is
-	// being read. It bounds the waste if they are not.
+	// read outside a group. It bounds the waste if they are not.
 	neighboursPerReader = 4
 	// minWideFetchBytes tells a consumer that catches up from one that looks up a few records.
 	minWideFetchBytes = 128 << 10
 )
 
-// keepWideReads is called for a fetch that wants little of the log. It leaves the extents only to the topics
-// whose other partitions will probably want the rest.
-func (f *fetchPass) keepWideReads(plan *fetchPlan, request *FetchRequest) {
-	topicOf := func(p *plannedPartition) *meta.Topic { return request.Partitions[p.at].Partition.topic }
-	for rest := plan.partitions; len(rest) > 0; {
-		topic, now := topicOf(&rest[0]), time.Now()
-		count, sparse, density := 0, 0, 0.0
-		for ; count < len(rest) && topicOf(&rest[count]).ID == topic.ID; count++ {
-			planned := &rest[count]
-			requested := &request.Partitions[planned.at]
-			p := requested.Partition.state
-			if planned.density > 0 && min(requested.MaxBytes, request.MaxBytes) >= minWideFetchBytes && !p.shard.entries.IsRecent(planned.runs[0].Position) {
-				p.readSparselyAt.Store(now.Unix())
-				sparse, density = sparse+1, density+planned.density
+// sparseReads describes the fetches that want a partition's scattered runs from the disk. Times are in Unix seconds.
+type sparseReads struct {
+	lastAt         atomic.Int64
+	start          atomic.Int64 // the position at which they began after a pause
+	groupCheckedAt atomic.Int64
+	byGroup        atomic.Bool // the result of that check
+}
+
+// loadWidely is called for a fetch that wants little of the log. It loads the log around the runs of each
+// topic whose other partitions will probably want it.
+func (f *fetchPass) loadWidely(plan *fetchPlan, request *FetchRequest) {
+	now := time.Now().Unix()
+	var sparse []*plannedPartition
+	for i := range plan.partitions {
+		planned := &plan.partitions[i]
+		requested := &request.Partitions[planned.at]
+		p := requested.Partition.state
+		if planned.density > 0 && min(requested.MaxBytes, request.MaxBytes) >= minWideFetchBytes && !p.shard.entries.IsRecent(planned.runs[0].Position) {
+			if now-p.sparseReads.lastAt.Swap(now) > neighbourSeconds {
+				p.sparseReads.start.Store(int64(planned.runs[0].Position))
+			}
+			sparse = append(sparse, planned)
+		}
+	}
+	partitionOf := func(p *plannedPartition) *FetchPartition { return &request.Partitions[p.at] }
+	for len(sparse) > 0 {
+		first, count := partitionOf(sparse[0]), 1
+		for count < len(sparse) && partitionOf(sparse[count]).Partition.topic.ID == first.Partition.topic.ID {
+			count++
+		}
+		if isWide, isAlone := f.broker.isWorthReadingWidely(first, sparse[0].diskCost(), count, now); isWide {
+			for _, p := range sparse[:count] {
+				from, to := p.runs[0].Position, p.runs[len(p.runs)-1].Position
+				wanted := to
+				if isAlone { // The other members will start about where this one did.
+					wanted = record.Position(partitionOf(p).Partition.state.sparseReads.start.Load())
+				}
+				f.broker.config.Log.LoadWidely(from, to, wanted)
 			}
 		}
-		isWide := sparse > 0 && f.broker.isWorthReadingWidely(topic, density/float64(sparse), now)
-		for i := range rest[:count] {
-			if rest[i].isWide = isWide; !isWide {
-				rest[i].method = readRuns
-			}
-		}
-		rest = rest[count:]
+		sparse = sparse[count:]
 	}
 }
 
-// isWorthReadingWidely reports whether several partitions of a topic are being read from the disk, and would
-// fill much of the log together with their neighbours on this node. density is that of one partition.
-func (b *Broker) isWorthReadingWidely(topic *meta.Topic, density float64, now time.Time) bool {
-	if density*float64(len(topic.Partitions)) < log.DenseShare {
-		return false
+// diskCost estimates the disk's time for the partition's next runs, relative to that for all of the log around them.
+func (p *plannedPartition) diskCost() float64 {
+	var bytes int64
+	for i := range p.runs {
+		bytes += log.Footprint(&p.runs[i])
+	}
+	return p.density * (1 + log.ReadCostBytes*float64(len(p.runs))/float64(bytes))
+}
+
+// isWorthReadingWidely reports whether other readers will want a partition's neighbours on this node, and all their
+// reads would cost the disk more than the whole log. The fetch itself reads own partitions of the topic, and is
+// alone if no others are being read.
+func (b *Broker) isWorthReadingWidely(requested *FetchPartition, cost float64, own int, now int64) (isWide, isAlone bool) {
+	topic := requested.Partition.topic
+	if cost*float64(len(topic.Partitions)) < 1 {
+		return false, false
 	}
 	if b.catchUpRate() > 0 { // The limit would either miss the others' bytes, or make this reader wait for them.
-		return false
+		return false, false
 	}
-	since := now.Add(-neighbourWindow).Unix()
 	served, read := 0, 0
 	for _, info := range topic.Partitions {
-		if p := b.partitions.find(info.Partition); p != nil && p.readSparselyAt.Load() >= since {
-			served, read = served+1, read+1
-		} else if s := b.shard(info.Shard); s != nil && (s.isLeading() || s.holdsLease()) {
+		if s := b.shard(info.Shard); s != nil && (s.isLeading() || s.holdsLease()) {
 			served++
 		}
+		if p := b.partitions.find(info.Partition); p != nil && now-p.sparseReads.lastAt.Load() <= neighbourSeconds {
+			read++
+		}
 	}
-	return read > 1 && density*float64(min(served, neighboursPerReader*read)) >= log.DenseShare && b.config.Log.CanReadWidely()
+	if served <= own || cost*float64(served) < 1 {
+		return false, false
+	}
+	return read > 1 && cost*float64(neighboursPerReader*read) >= 1 || b.isReadByGroup(requested.Partition, requested.Offset, now), read <= own
+}
+
+// isReadByGroup reports whether a fetch at an offset may come from a group, whose other members will follow. A
+// node that leads only some partitions could not tell that from its fetches until several members have started.
+func (b *Broker) isReadByGroup(p *Partition, offset record.Offset, now int64) bool {
+	reads := &p.state.sparseReads
+	if reads.groupCheckedAt.Swap(now) != now { // The check visits all groups.
+		reads.byGroup.Store(slices.ContainsFunc(b.dataShards(), func(s *shard) bool {
+			return s.coordinator.HasReader(p.topic.Name, p.state.id, offset)
+		}))
+	}
+	return reads.byGroup.Load()
 }

@@ -37,7 +37,6 @@ type testConfig struct {
 	segment     int64
 	diskBytes   int64 // of the disk, which then has a ballast; 0: no limit
 	tail        int64
-	readBytes   int64
 	shards      int
 	replication func(*replication.Config)
 	disk        func(vfs.FS) vfs.FS // of the log
@@ -176,7 +175,7 @@ func (n *testNode) startOnce() error {
 	}
 	n.log, err = log.Open(log.Config{
 		FS: disk, Dir: n.dir + "/log", Incarnation: identity.Incarnation, SegmentBytes: config.segment, TailBytes: config.tail,
-		Pool: n.pool, Logger: logger, Fatal: fatal, HangTimeout: config.hang, Ballast: n.ballast, ReadBytes: config.readBytes,
+		Pool: n.pool, Logger: logger, Fatal: fatal, HangTimeout: config.hang, Ballast: n.ballast,
 	})
 	check(err)
 	n.index, err = index.Open(index.Config{FS: large, Dir: n.dir + "/index", CacheBytes: 1 << 20, Logger: logger, Fatal: fatal})

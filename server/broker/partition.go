@@ -58,8 +58,7 @@ type partitionState struct {
 	converted, indexed atomic.Bool
 	// queuedForRepartition counts the batches of this partition's producers that wait at the repartitioner.
 	queuedForRepartition atomic.Int32
-	// readSparselyAt is when a fetch last wanted a few of its runs from the disk, in Unix seconds. See fetch_wide.go.
-	readSparselyAt atomic.Int64
+	sparseReads          sparseReads
 
 	mu                 sync.Mutex // guards the fields up to waiters: what is applied
 	loaded             bool

@@ -57,6 +57,13 @@ func (d *meteredDisk) measure(action func()) (cost diskCost, copied int) {
 	return d.cost, d.copied
 }
 
+// evict empties the page cache during a measurement.
+func (d *meteredDisk) evict() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	clear(d.cached)
+}
+
 type meteredFile struct {
 	vfs.File
 	disk *meteredDisk
@@ -66,6 +73,12 @@ type meteredFile struct {
 func (f meteredFile) Prefetch(offset, bytes int64) error {
 	f.load(offset, bytes, 0)
 	return nil
+}
+
+func (f meteredFile) IsCached(offset int64) bool {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	return f.disk.cached[diskPage{f.name, offset / pageBytes}]
 }
 
 func (f meteredFile) ReadAt(b []byte, offset int64) (int, error) {
@@ -96,11 +109,10 @@ func (f meteredFile) load(offset, bytes int64, copied int) {
 // those of the busy topic "clicks".
 type mixedHistory struct {
 	*testNode
-	disk      *meteredDisk
-	level     uint32   // at which the node is held from its next start; 0 for the newest
-	readBytes int64    // of the log from its next start
-	catchUp   string   // the limit on consumers from its next start
-	keys      []string // one for each partition of "es"
+	disk    *meteredDisk
+	level   uint32   // at which the node is held from its next start; 0 for the newest
+	catchUp string   // the limit on consumers from its next start
+	keys    []string // one for each partition of "es"
 }
 
 const smallPartitions = 4
@@ -108,7 +120,7 @@ const smallPartitions = 4
 func newMixedHistory(t *testing.T, level uint32, clickPartitions int32, configs ...string) *mixedHistory {
 	h := &mixedHistory{level: level, keys: make([]string, smallPartitions)}
 	c := newTestCluster(t, 1, func(c *testConfig) {
-		c.tail, c.settings.HeldLevel, c.readBytes = 4<<10, h.level, h.readBytes
+		c.tail, c.settings.HeldLevel = 4<<10, h.level
 		if h.catchUp != "" {
 			c.settings.BrokerConfigs = map[string]string{meta.KeyFetchCatchUpRate: h.catchUp}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 )
@@ -89,4 +90,11 @@ func (c *Coordinator) EachOffset(visit group.OffsetVisitor) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.machine.EachOffset(visit)
+}
+
+// HasReader is group.StateMachine.HasReader for what this replica has applied.
+func (c *Coordinator) HasReader(topic string, partition record.Partition, offset record.Offset) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine.HasReader(topic, partition, offset)
 }

@@ -83,10 +83,10 @@ func reserve(total int64) int64 { return max(total/reserveDivisor, minReserve) }
 
 // A hierarchy names the files of one version of the memory controller.
 type hierarchy struct {
-	mount       string
-	limits      []string
-	usage       string
-	reclaimable string // the key in memory.stat of the page cache that the kernel drops first
+	mount  string
+	limits []string
+	usage  string
+	prefix string // of the keys in memory.stat
 }
 
 // parseMembership parses a line of /proc/self/cgroup. It returns nil for other controllers.
@@ -95,9 +95,9 @@ func parseMembership(line string) (h *hierarchy, group string) {
 	controllers, group, _ := strings.Cut(rest, ":")
 	switch {
 	case controllers == "":
-		h = &hierarchy{"sys/fs/cgroup", []string{"memory.max", "memory.high"}, "memory.current", "inactive_file "}
+		h = &hierarchy{"sys/fs/cgroup", []string{"memory.max", "memory.high"}, "memory.current", ""}
 	case slices.Contains(strings.Split(controllers, ","), "memory"):
-		h = &hierarchy{"sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_inactive_file "}
+		h = &hierarchy{"sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_"}
 	}
 	return h, path.Join("/", group)
 }
@@ -128,7 +128,12 @@ func (h *hierarchy) spare(root fs.FS, group string, machine int64) (int64, error
 	}
 	dir := path.Join(h.mount, group)
 	usage, err := readNumber(root, path.Join(dir, h.usage), "")
-	reclaimable, _ := readNumber(root, path.Join(dir, "memory.stat"), h.reclaimable) // 0 is the safe guess.
+	// As in MemAvailable, all of the page cache counts as free, or one repeated replay would starve the caller.
+	var reclaimable int64
+	for _, key := range []string{"inactive_file ", "active_file "} {
+		cached, _ := readNumber(root, path.Join(dir, "memory.stat"), h.prefix+key) // 0 is the safe guess.
+		reclaimable += cached
+	}
 	return limit - usage + reclaimable - reserve(limit), err
 }
 

@@ -20,7 +20,7 @@ func TestSpare(t *testing.T) {
 		"loose limit":  {files{self: "0::/", v2 + "memory.max": 19 * gib, v2 + "memory.current": gib}, 8 * gib},
 		"parent":       {files{self: "0::/a/b", v2 + "a/b/memory.max": "max", v2 + "a/memory.max": 10 * gib, v2 + "a/memory.current": 7 * gib}, 2 * gib},
 		"high":         {files{self: "0::/", v2 + "memory.max": 10 * gib, v2 + "memory.high": gib, v2 + "memory.current": gib}, -gib / 2},
-		"page cache":   {files{self: "0::/", v2 + "memory.max": 2 * gib, v2 + "memory.current": 2 * gib, v2 + "memory.stat": "anon 1\ninactive_file 1073741824"}, gib / 2},
+		"page cache":   {files{self: "0::/", v2 + "memory.max": 2 * gib, v2 + "memory.current": 2 * gib, v2 + "memory.stat": "anon 1\ninactive_file 536870912\nactive_file 536870912"}, gib / 2},
 		"version 1":    {files{self: "5:cpu:/\n4:memory:/docker/x\n0::/", v1 + "memory.limit_in_bytes": 2 * gib, v1 + "memory.usage_in_bytes": gib}, gib / 2},
 		"no usage":     {files{self: "0::/", v2 + "memory.max": gib}, 0},
 		"wrong limit":  {files{self: "0::/", v2 + "memory.max": "much"}, 0},

@@ -1,0 +1,46 @@
+package group
+
+import (
+	"slices"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// HasReader reports whether a group consumes a partition of a topic, and has committed nothing beyond an
+// offset in it. It needs no leadership.
+func (m *StateMachine) HasReader(topic string, partition record.Partition, offset record.Offset) bool {
+	for _, g := range m.groups {
+		if g.consumes(topic, partition) && !g.hasPassed(topic, partition, offset) {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *group) consumes(topic string, partition record.Partition) bool {
+	if g.consumer != nil {
+		for _, member := range g.consumer.members {
+			if _, found := slices.BinarySearch(member.target, partition); found {
+				return true
+			}
+		}
+		return false
+	}
+	if g.stored == nil || g.stored.protocolType != consumerProtocol || len(g.stored.members) == 0 {
+		return false
+	}
+	// The members of a group nearly always have the same topics, so the first one stands for all.
+	return slices.ContainsFunc(g.stored.members[0].protocols, func(p Protocol) bool {
+		topics, _ := parseSubscription(p.Metadata)
+		return slices.Contains(topics, topic)
+	})
+}
+
+func (g *group) hasPassed(topic string, partition record.Partition, offset record.Offset) bool {
+	for _, stored := range g.offsets[topic] {
+		if stored.number == partition {
+			return stored.offset > offset
+		}
+	}
+	return false
+}
