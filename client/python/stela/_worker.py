@@ -191,13 +191,16 @@ class Worker:
             if unusable := next(filter(is_from_submit, causes(error)), None):
                 self._handlers.fatal = unusable
             # A handler also fails when its program closes the client or exits, which says nothing about the job.
-            is_cut = isinstance(error, Interrupted) or job.cancellation.seen or self._nodes._closed or self._exiting
+            is_closed = self._nodes._closed and any(isinstance(cause, ClosedError) for cause in causes(error))
+            is_cut = isinstance(error, Interrupted) or job.cancellation.seen or is_closed or self._exiting
             if unusable or is_cut and not isinstance(error, HandlerTimeout):
                 return await self._settle(receipt, "return")
         logger.warning("message %s failed", job, exc_info=error)
         if all(isinstance(member, UnavailableError) and member._client_id == id(self._nodes) for member in errors):
             return await self._settle(receipt, "return", retryAfter={receipt: 2})  # An outage is not the job's fault.
-        if not is_rejected and await self._shares_breakage(job, error):
+        # Any other error after a close may be its cause or its effect, so the queue repeats the attempt, but not for ever.
+        is_closing = self._nodes._closed and not isinstance(error, HandlerTimeout)
+        if not is_rejected and (is_closing or await self._shares_breakage(job, error)):
             # The error makes the queue deliver each job alone, so that one that kills its process can be told from the others.
             with suppress(StelaError):
                 return await self._acknowledge({"return": [receipt], "errors": {receipt: describe(error)}})

@@ -179,6 +179,21 @@ class Jobs(Case):
             self.work(9, lambda _: close_and_send() if self.kind is AsyncClient else self.client.close() or self.topic.send(2))
         self.assert_queue(backlog=1)
 
+    def test_job_whose_handler_closes_the_client_and_fails_is_given_up(self) -> None:
+        def close_and_fail(message: Message) -> None:
+            counts.append(message.deliveries)
+            client.close()
+            raise ValueError
+
+        counts: list[int] = []
+        done(self.topic.send(1))
+        for _ in range(6):  # The queue repeats the only attempt five times.
+            client = self.connect()
+            with self.assertRaisesRegex(RuntimeError, "closed"), self.assertLogs("stela"):
+                client.topic(self.name).work(self.name, close_and_fail, configs={"share.delivery.count.limit": "1"})
+        self.assertEqual(counts, [1, 2, 3, 4, 5, 6])
+        eventually(lambda: api.get("/v1/queues/" + self.name).json()["deadLetters"] == 1)
+
     @both
     def test_undone_work_costs_no_attempt(self) -> None:
         done(self.topic.send(1))
