@@ -34,7 +34,8 @@ func TestInheritedConfigsTravelWithATopic(t *testing.T) {
 	s.expect(0, "", "topic restore --from "+location+" orders --as restored")
 	for _, topic := range []string{"orders", "imported", "restored"} {
 		s.wantOwn(topic, "segment.ms")
-		s.expect(0, "", "topic alter "+topic+" --delete-config segment.ms,retention.ms")
+		s.expect(0, "", "topic alter "+topic+" --delete-config segment.ms,retention.ms",
+			"topic "+topic+" inherits retention.ms=2592000000", "inherits segment.ms=7", "--delete-config copy.defaults")
 		s.expect(0, "", "topic describe "+topic, "retention.ms 2592000000 (inherited) segment.ms 7 (inherited)")
 	}
 	s.expect(0, export, "topic import chosen -c retention.ms=2592000000")

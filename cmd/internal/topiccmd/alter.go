@@ -93,6 +93,7 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 	}
 	if hasConfigs {
 		c.WarnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
+		warnStillInherited(ctx, c.Err, command.NewAdmin(cl), names, c.remove)
 		queuecmd.WarnAboutCleanup(ctx, c.Globals, cl, names, pairs)
 	}
 	return c.PrintDone("TOPIC", "changed", names, slices.Concat(rejected, failed, alsoFailed))

@@ -3,6 +3,7 @@ package topiccmd
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -57,4 +58,25 @@ func checkStaysEventStore(ctx context.Context, adm *kadm.Client, topics, remove 
 		}
 	}
 	return nil
+}
+
+// warnStillInherited names the deleted configs for which a topic has an inherited value. A person who deletes a config
+// expects the default of Stela's brokers. An event store is left out, because it cannot give up what it inherits.
+func warnStillInherited(ctx context.Context, w io.Writer, adm *kadm.Client, topics, removed []string) {
+	if len(topics) == 0 || len(removed) == 0 || slices.Contains(removed, placed.DefaultsConfig) {
+		return
+	}
+	described, _ := adm.DescribeTopicConfigs(ctx, topics...) // This is only advice.
+	for _, topic := range described {
+		if (ConfigChange{}).cleanup(topic.Configs).eventStore {
+			continue
+		}
+		defaults := defaultsOf(topic.Configs)
+		for _, name := range removed {
+			if value, inherits := defaults[name]; inherits {
+				fmt.Fprintf(w, "stela: warning: topic %s inherits %s=%s; set another value, or drop all inherited values with --delete-config %s\n",
+					topic.Name, name, command.Escape(value), placed.DefaultsConfig)
+			}
+		}
+	}
 }
