@@ -66,7 +66,8 @@ func (p *Producer) Send(ctx context.Context, job Job) (id string, err error) {
 }
 
 // ID returns the id of the job or event, which is the same in each delivery. For a record without the
-// header ce_id, it returns TOPIC/PARTITION/OFFSET. Events of different streams can have the same id.
+// header ce_id, it returns TOPIC/PARTITION/OFFSET. Events of different streams can have the same id,
+// and so can the outputs of a stream processor that copies headers.
 func (m *Message) ID() string {
 	if id, _ := m.LastHeader(jobIDHeader); len(id) > 0 {
 		return string(id)
