@@ -34,12 +34,15 @@ func (r *Request) CheckHost() error {
 func (r *Request) RequireTopic(check func(topic string) error) { r.checkTopic = &check }
 
 // CheckTopic returns an error if the guard has left a check to the handler, and the caller lacks the
-// route's permission on a topic.
+// route's permission on a topic. That caller's body is read only after the check.
 func (r *Request) CheckTopic(topic string) error {
 	if r.checkTopic == nil {
 		return nil
 	}
-	return (*r.checkTopic)(topic)
+	if err := (*r.checkTopic)(topic); err != nil {
+		return err
+	}
+	return r.readBody()
 }
 
 // A readCheck decides which topics the caller of one request may read.

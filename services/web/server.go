@@ -104,9 +104,11 @@ func (s *Server) Handle(method, path string, handler Handler) {
 		if isHealthCheck {
 			_ = r.request.SkipBody() // Body repeats the error.
 		}
-		_, err := r.request.Body()
-		if p, ok := errors.AsType[*httpserver.Problem](err); ok {
-			return NewProblem(p.Status, "%s", p.Detail).WithRetryAfter(p.RetryAfter)
+		if r.checkTopic != nil { // CheckTopic admits the caller, and reads the body.
+			return handler(r)
+		}
+		if err := r.readBody(); err != nil {
+			return err
 		}
 		return handler(r)
 	}
@@ -164,6 +166,15 @@ type Request struct {
 
 	// checkTopic is nil if the guard has admitted the caller for any topic. A pointer keeps requests comparable.
 	checkTopic *func(topic string) error
+}
+
+// readBody receives the whole body, so that no handler acts on a request that has ended early.
+func (r *Request) readBody() error {
+	_, err := r.request.Body()
+	if p, ok := errors.AsType[*httpserver.Problem](err); ok {
+		return NewProblem(p.Status, "%s", p.Detail).WithRetryAfter(p.RetryAfter)
+	}
+	return nil
 }
 
 // Context returns a context that ends when the server closes.
