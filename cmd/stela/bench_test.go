@@ -222,7 +222,7 @@ func TestBenchRefusals(t *testing.T) {
 		{"bench", "run", "B1", "--peers", "", "--profile"},
 		{"bench", "run", "bulk", "--time-limit", "1m"},
 		{"bench", "run", "readme", "bulk"},
-		{"bench", "run", "readme", "--peers", "kafka-tls"},
+		{"bench", "run", "readme", "--peers", "nats"},
 		{"bench", "run", "readme", "--time-limit", "-1s"},
 		{"bench", "run", "B9", "--profile"},
 	} {
