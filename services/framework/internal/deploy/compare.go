@@ -197,7 +197,8 @@ func Rollback(p Program) (results []Findings, found bool) {
 			results[i] = c.findings
 		}
 		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool {
-			isOfOlderRelease := f.If != nil && f.If.Fact == Pending && !has(p.Components[i].Release.Outbox, f.If.Effect)
+			// The release cannot start a call or a timer that it does not declare.
+			isOfOlderRelease := f.If != nil && (f.If.Fact == Pending || f.If.Fact == Unfit) && !has(p.Components[i].Release.Outbox, f.If.Effect)
 			return f.Verdict != Rejected || f.If != nil && f.If.Fact == RepeatsUnmatched || isOfOlderRelease
 		})
 	}

@@ -40,3 +40,12 @@ func TestStartedCallsAreNotRepeatedByANewEntity(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovedCallDoesNotLimitTheRollback(t *testing.T) {
+	old := Description{Name: "billing", Topic: "billing", Rows: "rows", Outbox: map[string]string{"call:charge": "{}"}}
+	removed := old
+	removed.Outbox = nil
+	if results, _ := Rollback(Program{Components: []Component{{Release: removed, Past: []Description{old}}}}); len(results[0]) > 0 {
+		t.Errorf("the findings are %v", results[0])
+	}
+}
