@@ -50,12 +50,13 @@ func (d *Decider) Now() time.Time { return d.now }
 func (d *Decider) InputID() string { return d.inputID }
 
 // InputTime returns the time of the event to which the handler reacts, in UTC. Unlike Now, it does not
-// depend on how late the service is. For a timer it is the due time, and for a command or a response it is Now.
+// depend on how late the service is. For a command or a response it is Now. For a timer it is the due time, which
+// keeps the offset from UTC that Timers.Start or Timers.Move was given, and thus its date.
 func (d *Decider) InputTime() time.Time {
 	if d.inputTime.IsZero() {
 		return d.now
 	}
-	return d.inputTime.UTC()
+	return d.inputTime
 }
 
 // inputID returns the id by which the sender knows an input. Its field ID may be a hash of it.

@@ -295,7 +295,7 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	n, _ := data.(named)
 	row, exists := c.rows.Get(tx, stream)
 	d := &Decider{ctx: ctx, keys: keys, tx: tx, key: in.Stream, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
-	d.inputID, d.inputTime = inputID(&in), in.Time
+	d.inputID, d.inputTime = inputID(&in), in.Time.UTC()
 	if len(c.outbox.names) > 0 {
 		c.beginOutbox(d, &in, n.value)
 	}

@@ -1,8 +1,10 @@
 package framework
 
 import (
+	"bytes"
 	"fmt"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -29,7 +31,8 @@ type PendingTimer[P any] struct {
 // NewTimer declares a timer that handlers start with [Timers.Start]. At its due time, handle decides once with the
 // stream's current state and the payload. Decider.InputTime is the due time. The decision ends the timer, even if it
 // appends nothing or returns Refuse. After any other error the handler runs again, with a growing delay of up
-// to 30 s. For a recurring timer, let the handler start the next one.
+// to 30 s. For a recurring timer, let the handler start the next one. The decision fails if the next one has
+// the same past due time and the same payload.
 //
 // A timer waits until the entity has caught up with the topics of On, and fires late after an outage, so
 // commands must check deadlines with Decider.Now. The personal values of a payload need Decider.Open.
@@ -73,7 +76,7 @@ func (t *Timers[P]) CancelAll(d *Decider) { t.name.cancelAll(d) }
 // decision, so the handler of a timer does not find its own.
 func (t *Timers[P]) Pending(d *Decider) (timers []PendingTimer[P]) {
 	for _, e := range t.name.pending(d) {
-		timers = append(timers, PendingTimer[P]{e.Key, *e.Due, readEntry[P](d, &e)})
+		timers = append(timers, PendingTimer[P]{e.Key, withFixedOffset(*e.Due), readEntry[P](d, &e)})
 	}
 	return timers
 }
@@ -86,7 +89,17 @@ func (t *Timers[P]) checkDue(d *Decider, due time.Time) *time.Time {
 	if due.After(lastDue) {
 		due = lastDue
 	}
-	return new(due.UTC())
+	return new(withFixedOffset(due))
+}
+
+// withFixedOffset keeps a time's offset from UTC if JSON can hold it. In UTC, the start of a month in Berlin would be in
+// the previous month. It drops the zone's rules, which the JSON decoder adds only on machines in that zone.
+func withFixedOffset(t time.Time) time.Time {
+	_, offset := t.Zone()
+	if _, err := t.MarshalJSON(); err != nil || offset == 0 || offset%60 != 0 {
+		return t.UTC()
+	}
+	return t.In(time.FixedZone("", offset))
 }
 
 type outboxTimer[S any] struct {
@@ -100,8 +113,27 @@ func (t *outboxTimer[S]) fire(d *Decider, s S, key string) (Decision, error) {
 	if !isPending || e.Due.After(d.now) {
 		return Decision{}, nil
 	}
-	d.inputTime = *e.Due
-	return t.end(d, key, func() error { return t.handle(d, s, e.Data) })
+	d.inputTime = withFixedOffset(*e.Due)
+	return t.end(d, key, func() error {
+		if err := t.handle(d, s, e.Data); err != nil {
+			return err
+		}
+		return t.checkAdvance(d, &e)
+	})
+}
+
+// checkAdvance fails if the handler of a timer has started that timer again unchanged. It would repeat its
+// period, with any payment in it, as fast as the service can decide.
+func (t *outboxTimer[S]) checkAdvance(d *Decider, fired *outbox.Entry) error {
+	repeats := func(c outbox.Change) bool {
+		return c.Op == outbox.Start && c.Effect == fired.Effect && c.Due.Equal(*fired.Due) && bytes.Equal(c.Data, fired.Data)
+	}
+	// With a simulated clock, a handler that continues at Now also passes its own due time.
+	if fired.Due.Equal(d.now) || !slices.ContainsFunc(d.changes, repeats) {
+		return nil
+	}
+	return fmt.Errorf("timer %s starts itself again with its own due time %s and the same payload: pass a later time, or Now to continue at once",
+		t.name, d.inputTime.Format(time.RFC3339))
 }
 
 // dueInputs yields the inputs of the timers with this name, earliest first.
@@ -109,7 +141,7 @@ func (n *outboxName) dueInputs(tx *state.Tx) iter.Seq[Input] {
 	return func(yield func(Input) bool) {
 		for stream, a := range outbox.Alarms(tx, n.stored()) {
 			in := event.StoredEvent{
-				Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: n.name, Time: a.Due,
+				Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: n.name, Time: a.Due.UTC(),
 				ID: a.Key, Correlation: a.Correlation, TraceParent: a.TraceParent, Data: named{n.name, dueTimer{n.name}},
 			}
 			if !yield(Input{StoredEvent: in}) {

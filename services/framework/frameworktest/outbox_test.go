@@ -234,3 +234,60 @@ func TestSimulateStartedCalls(t *testing.T) {
 		})
 	}
 }
+
+// newMonthly bills the month of a timer's due time, and lets next choose the following one.
+func newMonthly(first time.Time, next func(d *framework.Decider, s rental) time.Time) *framework.Entity[rental] {
+	c := framework.NewEntity[rental]("rentals")
+	framework.Event(c, "billed", func(s *rental, _ rentBilled) { s.Billed++ })
+	var renew *framework.Timers[struct{}]
+	renew = framework.NewTimer(c, "renew", func(d *framework.Decider, s rental, _ struct{}) error {
+		if s.Billed < 3 {
+			renew.Start(d, next(d, s), struct{}{})
+		}
+		return d.Append(rentBilled{int(d.InputTime().Month())})
+	})
+	framework.Command(c, "start", func(d *framework.Decider, _ rental, _ struct{}) error {
+		renew.Start(d, first, struct{}{})
+		return nil
+	})
+	return c
+}
+
+// East of Greenwich, a month starts while UTC is still in the previous one.
+func TestDueTimeKeepsItsOffset(t *testing.T) {
+	for _, offset := range []int{0, 3600, 19800, -8 * 3600} {
+		zone := time.FixedZone("local", offset)
+		january := time.Date(2100, 1, 1, 0, 0, 0, 0, zone)
+		for _, next := range []func(*framework.Decider, rental) time.Time{
+			func(d *framework.Decider, _ rental) time.Time { return d.InputTime().AddDate(0, 1, 0) },
+			func(d *framework.Decider, _ rental) time.Time {
+				return time.Date(d.InputTime().Year(), d.InputTime().Month()+1, 1, 0, 0, 0, 0, zone)
+			},
+		} {
+			frameworktest.For(t, newMonthly(january, next)).At(january.Add(-time.Hour)).When("a", "start", nil).
+				WhenTimePasses(40*24*time.Hour).Then(rentBilled{1}, rentBilled{2}).ThenTimers("a", "renew", january.AddDate(0, 2, 0))
+		}
+	}
+}
+
+func TestDueTimeWhoseOffsetHasNoJSON(t *testing.T) {
+	for _, due := range []time.Time{
+		time.Date(2100, 1, 1, 0, 0, 0, 0, time.FixedZone("seconds", 3208)),
+		time.Date(2100, 1, 1, 0, 0, 0, 0, time.FixedZone("days", -30*3600)),
+		time.Date(10000, 1, 1, 0, 0, 0, 0, time.FixedZone("last year", 3600)),
+	} {
+		frameworktest.For(t, newMonthly(due, nil)).When("a", "start", nil).ThenTimers("a", "renew", due)
+	}
+}
+
+func TestTimerDoesNotRepeatItsDueTime(t *testing.T) {
+	first := frameworktest.Start.Add(-time.Hour)
+	// The state lacks the event of this decision, so the due time is a month short.
+	stale := func(_ *framework.Decider, s rental) time.Time { return first.AddDate(0, s.Billed, 0) }
+	frameworktest.For(t, newMonthly(first, stale)).When("a", "start", nil).
+		WhenTimePasses(time.Second).ThenFails("its own due time").ThenTimers("a", "renew", first)
+
+	atOnce := func(d *framework.Decider, _ rental) time.Time { return d.Now() }
+	frameworktest.For(t, newMonthly(frameworktest.Start.Add(time.Second), atOnce)).When("a", "start", nil).
+		WhenTimePasses(time.Minute).ThenState("a", rental{Billed: 4})
+}
