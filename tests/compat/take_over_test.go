@@ -1,9 +1,13 @@
 package compat
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/tests/testcluster"
 )
@@ -34,8 +39,38 @@ func TestOldTakeOver(t *testing.T) {
 				t.Errorf("old release (-), this release (+):\n%s", diff)
 			}
 			n.awaitFence(built, 2)
+			want := []string{"members lost=committed: true h=1", "members lost=plain h=1"}
+			for _, node := range []int{1, 2} { // The old release has fenced the first, and this release the second.
+				if diff := cmp.Diff(want, successor.salvage(n.Directory(node))); diff != "" {
+					t.Errorf("lost records (-), exports of node %d (+):\n%s", node, diff)
+				}
+			}
 		})
 	}
+}
+
+// salvage returns the records that 'stela salvage' exports from a directory that this cluster has fenced, sorted.
+func (n *nodes) salvage(data string) (records []string) {
+	n.t.Helper()
+	target := n.t.TempDir()
+	n.runHere(built, "salvage", target, "--data", data)
+	files, err := os.ReadDir(target)
+	must(n.t, "list the exports", err)
+	for _, file := range files {
+		text, err := os.ReadFile(filepath.Join(target, file.Name()))
+		must(n.t, "read an export", err)
+		reader := recordline.Reader{OnTopic: func(*recordline.Topic) error { return nil }, OnEnd: func(int64) error { return nil }}
+		must(n.t, "parse "+file.Name(), reader.Read(bytes.NewReader(text), func(r *recordline.Record) error {
+			fields := []string{strings.TrimSuffix(file.Name(), ".jsonl"), fmt.Sprintf("%s=%s", r.Key, r.Value)}
+			for _, h := range r.Headers {
+				fields = append(fields, fmt.Sprintf("%s=%s", h.Key, h.Value))
+			}
+			records = append(records, strings.Join(fields, " "))
+			return nil
+		}))
+	}
+	slices.Sort(records)
+	return records
 }
 
 func remakeTakeOver(t *testing.T) {
