@@ -122,6 +122,19 @@ func (l Lineage) SharedEnd(id ID, topic [16]byte, partition int32) int64 {
 	return end
 }
 
+// Earliest returns the oldest history that has the same records below an offset of a partition as the present one.
+// Of all histories in the lineage, it is the one that another cluster is most likely to know.
+func (l Lineage) Earliest(topic [16]byte, partition int32, offset int64) ID {
+	id := Original
+	for _, fork := range l {
+		if offset <= l.SharedEnd(id, topic, partition) {
+			break
+		}
+		id = fork.ID
+	}
+	return id
+}
+
 // Check returns an error unless the present history has all records before some offsets of another
 // one. The offsets are those of consecutive partitions, from first on.
 func (l Lineage) Check(id ID, topic [16]byte, first int32, offsets ...int64) error {

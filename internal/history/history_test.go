@@ -39,3 +39,13 @@ func TestCheck(t *testing.T) {
 		t.Errorf("the original cluster took a position of its copy: %v", err)
 	}
 }
+
+func TestEarliest(t *testing.T) {
+	topic := [16]byte{1}
+	lineage := Lineage{{ID: 10, Ends: map[[16]byte][]int64{topic: {5}}}, {ID: 30, Ends: map[[16]byte][]int64{topic: {8}}}}
+	for offset, want := range map[int64]ID{5: Original, 6: 10, 8: 10, 9: 30} {
+		if got := lineage.Earliest(topic, 0, offset); got != want {
+			t.Errorf("offset %d: got history %d, want %d", offset, got, want)
+		}
+	}
+}

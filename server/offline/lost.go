@@ -71,7 +71,7 @@ func (r *Reader) ExportLost(ctx context.Context, name string, before recovery.Be
 		}
 		slots <- struct{}{}
 		all.Go(func() {
-			if found[i], errs[i] = r.findDivergence(asking, topic, int32(i), end[i], before.History, successor); errs[i] != nil {
+			if found[i], errs[i] = r.findDivergence(asking, topic, int32(i), end[i], before.Lineage, successor); errs[i] != nil {
 				cancel(fmt.Errorf("compare partition %d of topic %s: %w", i, name, errs[i]))
 			}
 			<-slots
@@ -92,7 +92,7 @@ func (r *Reader) ExportLost(ctx context.Context, name string, before recovery.Be
 // findDivergence needs both the epochs and the histories. The successor may have kept entries that were never
 // committed, and that later leaders of the former cluster have replaced; only their epochs tell that. But it
 // forgets the epochs of the records that it deletes, whereas it never forgets where its history began.
-func (r *Reader) findDivergence(ctx context.Context, topic *meta.Topic, partition int32, end record.Offset, own history.ID, successor Successor) (divergence, error) {
+func (r *Reader) findDivergence(ctx context.Context, topic *meta.Topic, partition int32, end record.Offset, own history.Lineage, successor Successor) (divergence, error) {
 	info := topic.Partitions[partition]
 	end, err := r.commonEpochsEnd(ctx, info.Partition, partition, end, successor)
 	if err != nil {
@@ -101,7 +101,8 @@ func (r *Reader) findDivergence(ctx context.Context, topic *meta.Topic, partitio
 	// This is a binary search that begins at its upper end, which is usually the result.
 	shared := record.Offset(0)
 	for next := end; shared < end; next = (shared + end + 1) / 2 {
-		shares, err := successor.Shares(ctx, own, partition, next)
+		// After a take-over that was undone, the running cluster knows only the earlier histories of this directory.
+		shares, err := successor.Shares(ctx, own.Earliest(topic.ID, partition, int64(next)), partition, next)
 		switch {
 		case err != nil:
 			return divergence{}, err

@@ -79,7 +79,7 @@ type Report struct {
 
 // Before is what a reader needs to know about the history that a recovery has ended.
 type Before struct {
-	History history.ID
+	Lineage history.Lineage
 	// Committing has the open transactions whose commit is decided. The next start writes their markers.
 	Committing map[producers.Key]bool
 }
@@ -112,7 +112,7 @@ func Repair(config Config) (*Report, error) {
 		return nil, err
 	}
 	r.view = r.metadata.View()
-	r.Before = Before{History: r.view.Lineage().Present(), Committing: map[producers.Key]bool{}}
+	r.Before = Before{Lineage: r.view.Lineage(), Committing: map[producers.Key]bool{}}
 	if err := r.SetTier(cmp.Or(r.TierID, r.view.TierID())); err != nil {
 		return nil, err
 	}

@@ -82,7 +82,7 @@ drill on a copy.
 
 A fenced node is not recovered; 'stela salvage' exports its last writes. If the
 take-over was a mistake, stop the new cluster, run --lift-fence on the fenced
-nodes, and --set-aside on the new ones, which then join with --join.
+nodes, and start them. Salvage the new nodes too, which then join with --join.
 
 The command also lists the transactions that the recovery ends, and the torn
 ones: committed transactions that may have lost some of their records. Except

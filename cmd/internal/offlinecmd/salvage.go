@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -252,6 +253,9 @@ func (r *salvageReport) tables() []*command.Table {
 	for _, t := range r.Topics {
 		if topics.Add(t.Topic, t.Records, t.File); t.Whole {
 			head.Add("whole topic", t.Topic+" was created after the cut, or the new cluster has deleted it")
+		}
+		if t.Topic == access.AuditTopic {
+			head.Add("audit log", t.File+" cannot be imported; read it for the changes of users, ACLs and configs that you have to repeat")
 		}
 	}
 	tables := []*command.Table{head}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,6 +24,7 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/access"
 )
 
 // A failover has the home nodes 1 and 2 and the standby 3, on disks and a network in memory.
@@ -143,9 +145,21 @@ func (f *failover) takeOver() {
 	f.stop(1, 2)
 }
 
-// salvage returns the values that the command exports from a node.
+// undoTakeOver stops the standby, and starts the former cluster again.
+func (f *failover) undoTakeOver() {
+	f.stop(3)
+	for _, node := range []int32{1, 2} {
+		f.check(server.LiftFence(f.disks[node], server.DefaultData))
+		f.check(f.start(node, map[int32]string{1: "n1:1", 2: "n2:1", 3: "n3:1"}))
+	}
+	time.Sleep(30 * time.Second)
+}
+
+// salvage returns the values that the command exports from a node, which it compares with the running cluster.
 func (f *failover) salvage(node int32, cluster string) (values []string, err error) {
-	library, err := client.New(client.Config{Brokers: []string{"n3:2"}, HTTP: []string{"n3:3"}, Dial: f.dialFrom(3)})
+	running := slices.Max(slices.Collect(maps.Keys(f.nodes)))
+	host := fmt.Sprint("n", running)
+	library, err := client.New(client.Config{Brokers: []string{host + ":2"}, HTTP: []string{host + ":3"}, Dial: f.dialFrom(running)})
 	f.check(err)
 	defer library.Close()
 	s := salvage{
@@ -153,7 +167,7 @@ func (f *failover) salvage(node int32, cluster string) (values []string, err err
 		target: filepath.Join(f.t.TempDir(), "lost"), progress: backups.StartProgress(io.Discard, ""),
 	}
 	defer s.progress.Stop()
-	report, err := s.run(f.t.Context(), successor{f.kafka(3), library})
+	report, err := s.run(f.t.Context(), successor{f.kafka(running), library})
 	if err != nil {
 		return nil, err
 	}
@@ -283,6 +297,37 @@ func TestSalvageFindsACommitWithoutMarkers(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSalvageAfterMistakenTakeOver(t *testing.T) {
+	for name, atHome := range map[string][]string{"the home region was idle": nil, "both regions took writes": {"a-home", "a-home", "a-home", "b-home"}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				f := newFailover(t)
+				f.write(f.kafka(1), "a-shared", "b-shared")
+				f.check(f.begin("t", "a-shared").EndTransaction(t.Context(), kgo.TryCommit))
+				f.cut()
+				f.write(f.kafka(1), atHome...)
+				f.takeOver()
+				f.create(3, "c")
+				f.write(f.kafka(3), "a-west", "a-west", "c-west")
+				f.undoTakeOver()
+				home, err := kadm.NewClient(f.kafka(1)).BrokerMetadata(t.Context())
+				f.check(err)
+				const want = "a-west a-west c-west"
+				if got, err := f.salvage(3, home.Cluster); err != nil || strings.Join(got, " ") != want {
+					t.Errorf("the standby exports %v and %v, want %s", got, err, want)
+				}
+			})
+		})
+	}
+}
+
+func TestSalvageAdvisesNoImportOfTheAuditLog(t *testing.T) {
+	report := salvageReport{Topics: []salvagedTopic{{Topic: access.AuditTopic, Records: 1, File: "lost/audit"}}}
+	if text := fmt.Sprint(*report.tables()[0]); !strings.Contains(text, "lost/audit cannot be imported") {
+		t.Errorf("the report is %s", text)
+	}
 }
 
 func TestSalvageRejectsAnotherCluster(t *testing.T) {
