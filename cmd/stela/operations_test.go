@@ -61,7 +61,9 @@ func TestRestoreBackup(t *testing.T) {
 	}
 
 	copyFolder(t, backup, c.Directory(2))
-	mustStela(t, "", "recover", "--data", c.Directory(2), "--accept-loss")
+	if out := mustStela(t, "", "recover", "--data", c.Directory(2), "--accept-loss"); !strings.Contains(out, "repeat recent revocations") {
+		t.Errorf("the report does not say that revoked access may return:\n%s", out)
+	}
 	c.StartAll()
 	c.Kill(2)
 	c.wantRecords("t", 20)

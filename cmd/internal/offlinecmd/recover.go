@@ -229,6 +229,7 @@ func (r *recoverReport) tables() []*command.Table {
 	}
 	if r.Cluster {
 		head.Add("other nodes", "records that only they had are lost as well")
+		head.Add("access", "deleted users, old passwords and removed ACLs are back if only the other nodes had the change; repeat recent revocations before clients can connect")
 	}
 	if r.Cluster && !r.Newest.IsZero() {
 		head.Add("newest record", fmt.Sprintf("%s, %v ago; a backup or another node may have newer ones",
