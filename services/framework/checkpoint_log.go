@@ -108,9 +108,12 @@ func (l *sharedLog) publish(ctx context.Context, entries []checkpoints.Entry) er
 	}
 	results := make(chan error, len(entries))
 	for _, entry := range entries {
-		if entry.Checkpoint != nil {
+		if entry.Checkpoint != nil || entry.Added != nil {
 			folded, _ := l.folded.Current()
-			entry.Events = new(l.length(folded).Events)
+			entry.Basis = &checkpoints.Basis{Cluster: l.topics.clusterID, Decided: folded.Offset(l.definition.Topic, entry.Partition)}
+			if entry.Checkpoint != nil {
+				entry.Events = new(l.length(folded).Events)
+			}
 		}
 		record, err := entry.Record(l.definition.checkpointTopic())
 		if err != nil {
@@ -145,9 +148,9 @@ func (l *sharedLog) awaitPublished(ctx context.Context, entries []checkpoints.En
 }
 
 // lossHint says how to make a service repeat the decisions that the log has lost.
-func (d *Definition) lossHint(loss string) string {
+func (d *Definition) lossHint() string {
 	if len(d.Inputs) == 0 {
 		return ""
 	}
-	return ", and after " + loss + " also the topic " + d.checkpointTopic()
+	return ", and after a loss of events also the topic " + d.checkpointTopic()
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -36,6 +37,8 @@ func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
 				for partition := range partitions {
 					c, _ := l.Checkpoint(checkpoints.Track{Partition: partition})
 					entries = append(entries, checkpoints.Track{Partition: partition, Reaction: r}.Entry(c))
+					first := checkpoints.Checkpoint{TopicIDs: c.TopicIDs, Offsets: c.Resume(nil)}
+					declared.First = new(cmp.Or(declared.First, &first).Intersect(first))
 				}
 			}
 			entries = append(entries, checkpoints.Entry{Reaction: &declared})

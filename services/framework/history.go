@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/history"
@@ -46,6 +47,39 @@ func (v *topicView) checkHistory(ctx context.Context, tx *state.Tx) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%s: %w: delete %s to rebuild it%s",
-		v.definition.Name, ErrRestored, v.place, v.definition.lossHint("'stela recover'"))
+	return fmt.Errorf("%s: %w: delete %s to rebuild it", v.definition.Name, ErrRestored, v.place)
+}
+
+// resetAfterLoss resets the checkpoints if a recovery has kept them, but has lost decisions or inputs that they have passed. The
+// service would otherwise skip the inputs of those decisions, or the new inputs that take the lost offsets. It must run before
+// the instance follows the checkpoints.
+func (l *sharedLog) resetAfterLoss(ctx context.Context) error {
+	d := l.definition
+	if _, present := history.Cut(l.topics.clusterID); present == history.Original || len(d.Inputs) == 0 {
+		return nil
+	}
+	switch err := l.checkCheckpoints(ctx); {
+	case errors.Is(err, client.ErrLostHistory):
+		l.logger.Warn("the log has lost events that the checkpoints have passed; reading all inputs again", "service", d.Name)
+		return l.awaitPublished(ctx, l.Reset())
+	case err != nil && ctx.Err() == nil: // A service also works without the nodes' HTTP addresses.
+		l.logger.Warn("the checkpoints cannot be compared with the restored log; after 'stela recover', stop all instances and delete their topic",
+			"service", d.Name, "topic", d.checkpointTopic(), "error", err)
+	}
+	return ctx.Err()
+}
+
+// checkCheckpoints returns an error unless the present history has all that the checkpoints rely on.
+func (l *sharedLog) checkCheckpoints(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	d := l.definition
+	ids, err := l.client.TopicIDs(ctx, slices.Concat(d.Inputs, []string{d.Topic})...)
+	if err != nil {
+		return err
+	}
+	for cluster, offsets := range l.Required(ids, d.Topic) {
+		err = errors.Join(err, l.client.CheckHistory(ctx, cluster, offsets))
+	}
+	return err
 }

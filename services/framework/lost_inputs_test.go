@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,16 +17,19 @@ import (
 
 // recoverWithout takes the node back to before some work, except for the topic jobs. That is what a
 // survivor has if it lags only in the shards of the inputs.
-func (f *fleet) recoverWithout(work func()) {
+func (f *fleet) recoverWithout(work func()) { f.recoverKeeping([]string{"jobs"}, work) }
+
+// recoverKeeping takes the node back to before some work, except for some topics.
+func (f *fleet) recoverKeeping(topics []string, work func()) {
 	ctx, copied := f.t.Context(), vfs.NewMem()
-	from, err := f.log.EndOffsets(ctx, "jobs")
+	from, err := f.log.EndOffsets(ctx, topics...)
 	succeed(f.t, err)
 	f.restartNode(func() {
 		_, err := vfs.Clone(f.disk, copied, server.DefaultData, server.DefaultData)
 		succeed(f.t, err)
 	})
 	work()
-	to, err := f.log.EndOffsets(ctx, "jobs")
+	to, err := f.log.EndOffsets(ctx, topics...)
 	succeed(f.t, err)
 	var survivors []*client.Record
 	succeed(f.t, f.log.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
@@ -130,6 +134,80 @@ func TestLostInputThatOnlyStartedATimer(t *testing.T) {
 		f.recoverWithout(func() { lostAfter(2) })
 		if got := lostAfter(1); got != 2 {
 			t.Errorf("the status has %d streams, want 2", got)
+		}
+	})
+}
+
+func TestCheckpointsThatOutliveTheirEvents(t *testing.T) {
+	for name, test := range map[string]struct {
+		survivors []string
+		afterLoss func(f *fleet)
+	}{
+		"the decisions are lost":              {[]string{"requests", "jobs-checkpoints"}, func(*fleet) {}},
+		"other inputs have taken the offsets": {[]string{"jobs", "jobs-checkpoints"}, func(f *fleet) { f.ask(20) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, func(_ *testing.T, f *fleet) {
+				work := func(count int) {
+					i := f.start()
+					f.ask(count)
+					f.finish(time.Minute, i)
+					time.Sleep(3 * time.Second) // The checkpoints pass all inputs.
+					i.stop()
+				}
+				work(4)
+				f.recoverKeeping(test.survivors, func() { work(5) })
+				test.afterLoss(f)
+				work(0)
+
+				// Neither a restart nor a recovery that loses nothing reads the inputs again.
+				f.recoverWithout(func() {})
+				work(0)
+				if logged := f.started[len(f.started)-1].logged.String(); strings.Contains(logged, "checkpoints") {
+					f.t.Error(logged)
+				}
+			})
+		})
+	}
+}
+
+func TestAddedReactionKeepsItsStartAfterALoss(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		var got atomic.Int64 // by the added reaction
+		run := func(isAdded bool, requests int) {
+			c := framework.NewEntity[job]("jobs")
+			framework.Event(c, "asked", func(s *job, _ jobAsked) { s.Asked++ })
+			framework.On(c, "requests", "other", nil, func(*framework.Decider, job, jobAsked) error { return nil })
+			if isAdded {
+				framework.On(c, "requests", "asked", nil, func(d *framework.Decider, _ job, e jobAsked) error {
+					got.Add(1)
+					return d.Append(e)
+				})
+			}
+			defer f.run(c, vfs.NewMem()).stop()
+			time.Sleep(5 * time.Second)
+			producer, err := f.log.Producer(client.ProducerConfig{})
+			succeed(t, err)
+			defer producer.Close()
+			for range requests {
+				id := fmt.Append(nil, "job-", f.asked)
+				f.asked++
+				succeed(t, producer.Produce(t.Context(), &client.Record{Topic: "requests", Key: id, Value: []byte("{}"), Headers: []client.Header{
+					{Name: "ce_specversion", Value: []byte("1.0")},
+					{Name: "ce_source", Value: []byte("test")},
+					{Name: "ce_id", Value: id},
+					{Name: "ce_type", Value: []byte("asked")},
+				}}))
+			}
+			time.Sleep(5 * time.Second)
+		}
+		run(false, 10)
+		run(true, 2)
+		f.recoverKeeping([]string{"requests", "jobs-checkpoints"}, func() { run(true, 3) })
+		got.Store(0)
+		run(true, 0)
+		if got.Load() != 3 {
+			t.Errorf("the reaction got %d inputs, want the 3 whose decisions were lost", got.Load())
 		}
 	})
 }

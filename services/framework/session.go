@@ -141,6 +141,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 	for _, step := range []func() error{
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
+		func() error { return s.shared.resetAfterLoss(ctx) },
 		func() error { return s.shared.declare(ctx, int32(len(end[s.definition.Topic]))) },
 		func() error { return s.release.awaitSiblings(ctx) },
 		func() error { return s.store.prepare(ctx) },

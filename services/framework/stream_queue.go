@@ -389,7 +389,7 @@ func (w *streamWriter) appendDraft(ctx context.Context, view streamView, draft *
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
-			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", w.definition.Name, err, w.definition.lossHint("a loss of events"))
+			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", w.definition.Name, err, w.definition.lossHint())
 		}
 		return appended, view.awaitVersion(ctx, conflict.Actual)
 	case err != nil:

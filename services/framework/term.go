@@ -146,7 +146,9 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
 		// valid again.
 		if !end.Includes(c.Offsets) {
-			c, resets = checkpoints.Checkpoint{TopicIDs: t.topicIDs}, append(resets, track.Entry(checkpoints.Checkpoint{}))
+			c = o.shared.First(track).Within(t.topicIDs, d.Topic)
+			c.Offsets = progress.Min(c.Offsets, end)
+			resets = append(resets, track.Entry(c))
 		}
 		t.inherited[track] = c
 		if !track.IsAdded() {

@@ -75,7 +75,7 @@ func (v *topicView) awaitEndOffsets(ctx context.Context, topics []string, reache
 		for partition, offset := range offsets {
 			if at := reached.Offset(topic, int32(partition)); at > offset { // The topic may have been replaced since it was bound.
 				return nil, cmp.Or(v.checkIDs(ctx), fmt.Errorf("%s: local state is at %s partition %d offset %d but the log ends at %d; it belongs to another cluster: delete %s to rebuild it%s",
-					v.definition.Name, topic, partition, at, offset, v.place, v.definition.lossHint("a loss of events")))
+					v.definition.Name, topic, partition, at, offset, v.place, v.definition.lossHint()))
 			}
 		}
 	}

@@ -33,6 +33,8 @@ type Entry struct {
 	Journal string `json:"journal,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
+	// Basis belongs to Checkpoint or Added. Releases before 0.7 leave it out.
+	Basis *Basis `json:"basis,omitempty"`
 }
 
 // Added is the checkpoint of an added reaction.
@@ -57,6 +59,8 @@ type DeclaredReaction struct {
 	// so it has checkpoints of its own.
 	Added bool       `json:"added,omitempty"`
 	Start *time.Time `json:"start,omitempty"` // from StartAt
+	// First is where an added reaction without Start began. Releases before 0.7 leave it out.
+	First *Checkpoint `json:"first,omitempty"`
 	// Time is that of the record.
 	Time time.Time `json:"-"`
 }

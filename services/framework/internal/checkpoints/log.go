@@ -25,6 +25,7 @@ type Log struct {
 	mu          sync.Mutex // guards all below
 	checkpoints map[Track]Checkpoint
 	seen        map[int32]time.Time // when each checkpoint was read
+	bases       map[Track]*Basis
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
 	limits      map[string]time.Duration
@@ -42,7 +43,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		journals: map[string]bool{},
+		journals: map[string]bool{}, bases: map[Track]*Basis{},
 	}
 }
 
@@ -56,6 +57,7 @@ func (l *Log) Apply(r *client.Record) {
 	defer l.mu.Unlock()
 	if entry.Checkpoint != nil {
 		l.checkpoints[Track{Partition: entry.Partition}], l.seen[entry.Partition] = *entry.Checkpoint, time.Now()
+		l.bases[Track{Partition: entry.Partition}] = entry.Basis
 		for _, id := range entry.Checkpoint.TopicIDs {
 			l.lengths[id] = max(l.lengths[id], *cmp.Or(entry.Events, new(int64(1))))
 		}
@@ -65,6 +67,7 @@ func (l *Log) Apply(r *client.Record) {
 	}
 	if added := entry.Added; added != nil {
 		l.checkpoints[Track{entry.Partition, added.Reaction}] = added.Checkpoint
+		l.bases[Track{entry.Partition, added.Reaction}] = entry.Basis
 	}
 	if entry.Reaction != nil {
 		entry.Reaction.Time = r.Time
