@@ -258,3 +258,21 @@ func TestRepairRejectsTheBatchBeforeARewrite(t *testing.T) {
 	l.SetRepairSource(&batchSource{copies{entries: map[record.Index]Entry{1: rewrite}}, func() []byte { return before }})
 	wantPin(t, l.Shard(1), rewrite)
 }
+
+// A cloud volume allows only a few thousand reads per second, and each direct read is one of them.
+func TestPurgeCopiesWithFewReads(t *testing.T) {
+	const entries = 500
+	config, disk := directConfig(vfs.NewMem())
+	config.SegmentBytes = 1 << 20
+	s := open(t, config).Shard(1)
+	shared, _, _ := sharedEntry()
+	for shared.Index = 1; shared.Index <= entries; shared.Index++ {
+		appendAll(t, s, shared)
+	}
+	before := disk.reads.Load()
+	purgeAll(t, s)
+	if reads := disk.reads.Load() - before; reads == 0 || reads > 20 {
+		t.Errorf("%d direct reads to purge %d entries", reads, entries)
+	}
+	wantPurged(t, s)
+}

@@ -71,17 +71,18 @@ func (l *Log) copyEdited(file vfs.File, number, end int64, edits []purgeEdit) er
 	}
 	defer l.readers.release(r)
 	if l.direct.Load() { // The copy is not verified, so it must not take an outdated page from the page cache.
-		r = l.directFile(number)
+		source := &pacedReader{log: l, path: r.Path, buffer: newAlignedBuffer(uncachedStepBytes)}
+		r = &reader{File: l.readers.describe(source, r.Path, number)}
 	}
 	w := bufio.NewWriterSize(syncingWriter{file}, int(min(end, copyStepBytes)))
 	at := int64(0)
 	for i := range edits {
-		edited, err := edits[i].apply(r)
-		if err != nil {
-			return err
-		}
 		_, offset := segment.SplitPosition(edits[i].header.Position)
 		if _, err := io.CopyN(w, io.NewSectionReader(r.Source, at, offset-at), offset-at); err != nil {
+			return err
+		}
+		edited, err := edits[i].apply(r)
+		if err != nil {
 			return err
 		}
 		if _, err := w.Write(edited); err != nil {

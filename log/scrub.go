@@ -212,7 +212,7 @@ func (l *Log) entryAt(pos record.Position) (record.Shard, EntryInfo, bool) {
 type pacedReader struct {
 	log    *Log
 	path   string
-	pace   func(bytes int) error
+	pace   func(bytes int) error // nil unless the reads are those of a check
 	buffer []byte
 	data   []byte // part of buffer
 	at     int64  // offset of data in the file
@@ -239,14 +239,16 @@ func (r *pacedReader) ReadAt(b []byte, offset int64) (int, error) {
 
 func (r *pacedReader) fill(at int64) error {
 	r.data = nil
-	if r.err == nil {
+	if r.err == nil && r.pace != nil {
 		r.err = r.pace(len(r.buffer))
 	}
 	if r.err != nil {
 		return r.err
 	}
 	n, err := r.log.readDirect(r.path, r.buffer, at)
-	r.log.stats.checked.Add(int64(n))
+	if r.pace != nil {
+		r.log.stats.checked.Add(int64(n))
+	}
 	r.data, r.at = r.buffer[:n], at
 	if n > 0 {
 		err = nil // a following read returns the error again
