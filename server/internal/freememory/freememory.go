@@ -41,7 +41,19 @@ func Spare(root fs.FS) (int64, error) {
 		return 0, err
 	}
 	total, available = total<<10, available<<10
-	return tightest(root, available-reserve(total), func(h *hierarchy, group string) (int64, error) { return h.spare(root, group, total) })
+	spare := min(available-reserve(total), spareAddresses(root))
+	return tightest(root, spare, func(h *hierarchy, group string) (int64, error) { return h.spare(root, group, total) })
+}
+
+// spareAddresses is Spare for the limit that "ulimit -v" sets. A cache must stop well before the system refuses
+// it a mapping, because the Go runtime ends the process if it is refused one too.
+func spareAddresses(root fs.FS) int64 {
+	limit, err := readNumber(root, "proc/self/limits", "Max address space")
+	if err != nil { // It is usually "unlimited".
+		return math.MaxInt64
+	}
+	mapped, _ := readNumber(root, "proc/self/status", "VmSize:") // Linux has this line wherever it has the limits.
+	return limit - mapped<<10 - reserve(limit)
 }
 
 // Limit returns the machine's memory or the tightest limit of a control group, or math.MaxInt64 if that is unknown.

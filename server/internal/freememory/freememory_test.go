@@ -10,7 +10,7 @@ const gib int64 = 1 << 30
 
 func TestSpare(t *testing.T) {
 	type files = map[string]any
-	const self, v2, v1 = "proc/self/cgroup", "sys/fs/cgroup/", "sys/fs/cgroup/memory/"
+	const self, limits, v2, v1 = "proc/self/cgroup", "proc/self/limits", "sys/fs/cgroup/", "sys/fs/cgroup/memory/"
 	for name, test := range map[string]struct {
 		files files
 		want  int64 // 0 for an error
@@ -22,6 +22,8 @@ func TestSpare(t *testing.T) {
 		"high":         {files{self: "0::/", v2 + "memory.max": 10 * gib, v2 + "memory.high": gib, v2 + "memory.current": gib}, -gib / 2},
 		"page cache":   {files{self: "0::/", v2 + "memory.max": 2 * gib, v2 + "memory.current": 2 * gib, v2 + "memory.stat": "anon 1\ninactive_file 536870912\nactive_file 536870912"}, gib / 2},
 		"version 1":    {files{self: "5:cpu:/\n4:memory:/docker/x\n0::/", v1 + "memory.limit_in_bytes": 2 * gib, v1 + "memory.usage_in_bytes": gib}, gib / 2},
+		"no ulimit":    {files{limits: "Max address space  unlimited  unlimited  bytes"}, 8 * gib},
+		"ulimit":       {files{limits: "Max address space  4294967296  unlimited  bytes", "proc/self/status": "VmSize:\t 2097152 kB"}, 3 * gib / 2},
 		"no usage":     {files{self: "0::/", v2 + "memory.max": gib}, 0},
 		"wrong limit":  {files{self: "0::/", v2 + "memory.max": "much"}, 0},
 		"no available": {files{"proc/meminfo": "MemTotal: 1 kB"}, 0},
