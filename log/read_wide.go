@@ -84,17 +84,18 @@ func (w *wideReads) removeSegment(number int64) {
 }
 
 // LoadWidely makes the kernel load all of the log between two positions and a little beyond, for several
-// readers that each want a part of it. It does not wait for the data. wanted is a position that some reader has
-// yet to read; if the kernel has dropped that again, loading pauses. See "Wide reads" in DESIGN.md.
-func (l *Log) LoadWidely(from, to, wanted record.Position) {
+// readers that each want a part of it. It requests up to about budget bytes that it has not requested before, and
+// returns the rest of the budget. wanted is a position that some reader has yet to read; if the kernel has
+// dropped that again, loading pauses. See "Wide reads" in DESIGN.md.
+func (l *Log) LoadWidely(from, to, wanted record.Position, budget int64) int64 {
 	if l.wideReads.hasLoaded(wanted) && !l.isCached(wanted) {
 		l.wideReads.noteMiss()
 	}
 	end := l.tail.startPosition()
-	for ahead := int64(ReadAheadBytes); ahead > 0; {
+	for ahead := int64(ReadAheadBytes); ahead > 0 && budget > 0; {
 		start, bound := l.writer.nextReadable(from)
 		if start == 0 || start >= end {
-			return
+			break
 		}
 		start -= start % wideWindowBytes
 		if from = min(start+wideWindowBytes, bound); from > to {
@@ -102,8 +103,10 @@ func (l *Log) LoadWidely(from, to, wanted record.Position) {
 		}
 		if l.wideReads.claim(start) {
 			l.announce(SegmentOf(start), []logRange{{start: start, end: from}})
+			budget -= int64(from - start)
 		}
 	}
+	return budget
 }
 
 // isCached returns false if the page cache is known to lack a position.

@@ -21,6 +21,9 @@ const (
 	neighboursPerReader = 4
 	// minWideFetchBytes tells a consumer that catches up from one that looks up a few records.
 	minWideFetchBytes = 128 << 10
+	// maxWideLoadBytes bounds what one fetch loads, because its own reads wait behind those. The small runs
+	// of one response can span gigabytes.
+	maxWideLoadBytes = 256 << 20
 )
 
 // sparseReads describes the fetches that want a partition's scattered runs from the disk. Times are in Unix seconds.
@@ -34,7 +37,7 @@ type sparseReads struct {
 // loadWidely is called for a fetch that wants little of the log. It loads the log around the runs of each
 // topic whose other partitions will probably want it.
 func (f *fetchPass) loadWidely(plan *fetchPlan, request *FetchRequest) {
-	now := time.Now().Unix()
+	now, budget := time.Now().Unix(), int64(maxWideLoadBytes)
 	var sparse []*plannedPartition
 	for i := range plan.partitions {
 		planned := &plan.partitions[i]
@@ -60,7 +63,7 @@ func (f *fetchPass) loadWidely(plan *fetchPlan, request *FetchRequest) {
 				if isAlone { // The other members will start about where this one did.
 					wanted = record.Position(partitionOf(p).Partition.state.sparseReads.start.Load())
 				}
-				f.broker.config.Log.LoadWidely(from, to, wanted)
+				budget = f.broker.config.Log.LoadWidely(from, to, wanted, budget)
 			}
 		}
 		sparse = sparse[count:]
