@@ -182,7 +182,8 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := tests/serializers/check.py tests/openapi/generated.py tests/clients/librdkafka/consume.py $(wildcard tests/clients/*/rack.py)
+PYTHON_TESTS := tests/serializers/check.py tests/openapi/generated.py tests/clients/librdkafka/consume.py tests/clients/librdkafka/share_remote.py \
+	tests/clients/kafka-python/pinned.py $(wildcard tests/clients/*/rack.py)
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@

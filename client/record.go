@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -41,9 +42,9 @@ func (r *Record) Header(name string) ([]byte, bool) {
 // LastHeader returns the value of the last header with that name. Use it for the attributes of an event, such
 // as ce_type: a stream processor adds its own after those that it has copied, and the server uses the last.
 func (r *Record) LastHeader(name string) ([]byte, bool) {
-	for i := len(r.Headers) - 1; i >= 0; i-- {
-		if r.Headers[i].Name == name {
-			return r.Headers[i].Value, true
+	for _, h := range slices.Backward(r.Headers) {
+		if h.Name == name {
+			return h.Value, true
 		}
 	}
 	return nil, false

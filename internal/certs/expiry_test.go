@@ -23,12 +23,12 @@ func TestFirstToExpire(t *testing.T) {
 	issue := func(list string) (all []*x509.Certificate) {
 		for text := range strings.SplitSeq(list, ",") {
 			var subject, issuer string
-			var days time.Duration
+			var days int
 			if _, err := fmt.Sscan(text, &subject, &issuer, &days); err != nil {
 				t.Fatal(err)
 			}
 			der, err := x509.CreateCertificate(rand.Reader,
-				&x509.Certificate{Subject: pkix.Name{CommonName: subject}, NotAfter: now.Add(days * 24 * time.Hour), IsCA: subject != "node", BasicConstraintsValid: true},
+				&x509.Certificate{Subject: pkix.Name{CommonName: subject}, NotAfter: now.Add(time.Duration(days) * 24 * time.Hour), IsCA: subject != "node", BasicConstraintsValid: true},
 				&x509.Certificate{Subject: pkix.Name{CommonName: issuer}}, keyOf(subject).Public(), keyOf(issuer))
 			if err != nil {
 				t.Fatal(err)

@@ -212,7 +212,8 @@ func (h queueHistory) fill(t *testing.T, c *contender, cl *kgo.Client) string {
 	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name,
 		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			{Name: "share.auto.offset.reset", Value: new("earliest")}, {Name: "share.delivery.count.limit", Value: new(strconv.Itoa(h.limit))},
+			{Name: "share.auto.offset.reset", Value: new("earliest")},
+			{Name: "share.delivery.count.limit", Value: new(strconv.Itoa(h.limit))},
 			{Name: "share.record.lock.duration.ms", Value: new("10000")}, // Kafka may keep the locks of a crashed worker until they time out.
 		},
 	}}
