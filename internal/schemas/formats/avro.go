@@ -19,7 +19,7 @@ import (
 // compileAvro returns a converter that writes while it reads. The library builds a whole value in memory,
 // and in nested arrays or records of nulls, a few bytes can stand for gigabytes.
 func compileAvro(sources []schemas.Source) (converter, error) {
-	l := avroLinker{first: avroNames{}, last: avroNames{}, unions: map[*avro.SchemaNode]bool{}}
+	l := newAvroLinker()
 	root, err := l.parse(sources)
 	if err != nil {
 		return nil, err

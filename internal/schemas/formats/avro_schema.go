@@ -20,6 +20,8 @@ const (
 	maxMarkers   = 50_000
 	// A source may also repeat a definition. The library then sees the name with this suffix and a number.
 	repeatSuffix = "@repeat"
+	// Nested defaults take the library exponential time, so it sees only this property, which is an index into hidden.
+	hiddenProperty = "@hidden"
 )
 
 var avroKinds = strings.Fields("null boolean int long float double bytes string record error enum fixed array map")
@@ -35,8 +37,19 @@ type avroLinker struct {
 	repeats     []*avro.SchemaNode        // the definitions in the present source that are not the first of their name
 	shortNames  map[string]int            // counts the definitions in the present source by their names without a namespace
 	unions      map[*avro.SchemaNode]bool // true for those that write the name of a record before its fields
+	hidden      []avro.SchemaField        // the defaults and aliases of types and fields
 	markers     int
 	err         error
+}
+
+func newAvroLinker() *avroLinker {
+	return &avroLinker{first: avroNames{}, last: avroNames{}, unions: map[*avro.SchemaNode]bool{}}
+}
+
+// LinkAvro returns the type of the last source. Each use of a named type is a shallow copy of its definition, so the
+// result may have cycles. Names and aliases of types are full names. Defaults are unchecked JSON, with json.Number.
+func LinkAvro(sources []schemas.Source) (*avro.SchemaNode, error) {
+	return newAvroLinker().parse(sources)
 }
 
 // parse returns the type of the last source.
@@ -83,7 +96,7 @@ func (l *avroLinker) normalize(node any) any {
 			break
 		}
 		if l.markers++; l.markers > maxMarkers {
-			l.err = fmt.Errorf("it refers to types more than %d times", maxMarkers)
+			l.err = LimitError(fmt.Sprintf("it refers to types more than %d times", maxMarkers))
 			break
 		}
 		return map[string]any{"type": "fixed", "size": 0, "name": fmt.Sprint(markerPrefix, l.markers), "doc": node}
@@ -108,9 +121,10 @@ func (l *avroLinker) normalize(node any) any {
 
 // prune normalizes the attributes of a type or a field.
 func (l *avroLinker) prune(object map[string]any) {
+	l.hide(object)
 	for key, child := range object {
 		switch key {
-		case "default", "aliases", "order": // Decoding needs none, and nested defaults take the library exponential time.
+		case "default", "aliases", "order":
 			delete(object, key)
 		case "name", "namespace":
 			if name, isText := child.(string); !isText {
@@ -138,26 +152,58 @@ func (l *avroLinker) prune(object map[string]any) {
 	}
 }
 
+// hide sets aside the default and the aliases of a type or a field.
+func (l *avroLinker) hide(object map[string]any) {
+	var hidden avro.SchemaField
+	hidden.Default, hidden.HasDefault = object["default"]
+	aliases, _ := object["aliases"].([]any)
+	for _, alias := range aliases {
+		if alias, ok := alias.(string); ok {
+			hidden.Aliases = append(hidden.Aliases, alias)
+		}
+	}
+	if delete(object, hiddenProperty); hidden.HasDefault || hidden.Aliases != nil {
+		object[hiddenProperty], l.hidden = strconv.Itoa(len(l.hidden)), append(l.hidden, hidden)
+	}
+}
+
+// reveal returns what hide has set aside.
+func (l *avroLinker) reveal(properties map[string]any) avro.SchemaField {
+	text, _ := properties[hiddenProperty].(string)
+	if i, err := strconv.Atoi(text); err == nil {
+		return l.hidden[i]
+	}
+	return avro.SchemaField{}
+}
+
 // collect notes the definitions, markers and unions in a type, and removes invalid logical types.
 func (l *avroLinker) collect(node *avro.SchemaNode, namespace string) {
 	if !node.OkLogicalType() {
 		node.LogicalType = ""
 	}
-	name, _, _ := strings.Cut(fullName(node.Namespace, node.Name), repeatSuffix)
+	name, _, _ := strings.Cut(AvroName(node.Namespace, node.Name), repeatSuffix)
 	switch node.Name = ""; node.Type {
 	case "record", "error", "enum", "fixed":
 		if strings.HasPrefix(name, markerPrefix) {
 			node.Namespace, l.uses = namespace, append(l.uses, node)
 			return
 		}
-		node.Name = name
+		hidden := l.reveal(node.Props)
+		node.Name, namespace = name, AvroNamespace(name)
+		node.EnumDefault, node.HasEnumDefault = hidden.Default.(string)
+		for _, alias := range hidden.Aliases {
+			node.Aliases = append(node.Aliases, AvroName(namespace, alias))
+		}
 		if defined := l.defined[len(l.defined)-1]; defined[name] != nil {
 			l.repeats = append(l.repeats, node)
 		} else {
 			defined[name], l.first[name], l.last[name] = node, cmp.Or(l.first[name], node), node
 		}
 		for i := range node.Fields {
-			l.collect(&node.Fields[i].Type, name[:max(0, strings.LastIndexByte(name, '.'))])
+			field := &node.Fields[i]
+			hidden = l.reveal(field.Props)
+			field.Default, field.HasDefault, field.Aliases = hidden.Default, hidden.HasDefault, hidden.Aliases
+			l.collect(&field.Type, namespace)
 		}
 	case "array":
 		l.collect(node.Items, namespace)
@@ -188,7 +234,7 @@ func (l *avroLinker) scopes(sources []schemas.Source, source int) (scopes []avro
 
 func (l *avroLinker) link(scopes []avroNames) error {
 	for _, use := range l.uses {
-		name := fullName(use.Namespace, use.Doc)
+		name := AvroName(use.Namespace, use.Doc)
 		if l.last[name] == nil {
 			name = use.Doc
 		}
@@ -218,9 +264,13 @@ func decodeAlike(a, b *avro.SchemaNode) bool {
 		slices.EqualFunc(a.Fields, b.Fields, func(a, b avro.SchemaField) bool { return a.Name == b.Name && inner(&a.Type, &b.Type) })
 }
 
-func fullName(namespace, name string) string {
+// AvroName returns the full name for which a name stands within a namespace.
+func AvroName(namespace, name string) string {
 	if !strings.Contains(name, ".") {
 		name = namespace + "." + name
 	}
 	return strings.TrimPrefix(name, ".")
 }
+
+// AvroNamespace returns the namespace in a full name.
+func AvroNamespace(name string) string { return name[:max(0, strings.LastIndexByte(name, '.'))] }

@@ -31,10 +31,17 @@ const (
 
 var (
 	errTooDeep  = fmt.Errorf("the data is nested more than %d levels deep", maxDepth)
-	errLongName = fmt.Errorf("a name is longer than %d bytes", maxNameBytes)
+	errLongName = LimitError(fmt.Sprintf("a name is longer than %d bytes", maxNameBytes))
 	errTooLarge = errors.New("the data is too large to decode")
 	errMismatch = errors.New("the data does not fit the schema")
 )
+
+// A LimitError names the limit that a schema exceeds. It wraps schemas.ErrTooLarge.
+type LimitError string
+
+func (e LimitError) Error() string { return string(e) }
+
+func (LimitError) Unwrap() error { return schemas.ErrTooLarge }
 
 // A converter writes data as JSON, or makes the writer fail.
 type converter func(w *writer, data []byte)

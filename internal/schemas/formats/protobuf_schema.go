@@ -43,7 +43,7 @@ func compileProtobuf(sources []schemas.Source) (converter, error) {
 	for _, source := range sources {
 		tokens := protobufToken.FindAllString(commentOrString.ReplaceAllString(source.Text, " _ "), tokensLeft+1)
 		if tokensLeft -= len(tokens); tokensLeft < 0 {
-			return nil, fmt.Errorf("it has more than %d words and signs", maxTokens)
+			return nil, LimitError(fmt.Sprintf("it has more than %d words and signs", maxTokens))
 		}
 		if err := checkScopes(tokens); err != nil {
 			return nil, fmt.Errorf("%s: %w", source.Name, err)
@@ -82,7 +82,7 @@ func checkScopes(tokens []string) error {
 		switch token {
 		case "{", "[", "<":
 			if level > maxDepth {
-				return fmt.Errorf("it is nested more than %d levels deep", maxDepth)
+				return LimitError(fmt.Sprintf("it is nested more than %d levels deep", maxDepth))
 			}
 			level++
 			lengths[level] = 0

@@ -1,0 +1,203 @@
+package evolution
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/avro"
+)
+
+// An avroCheck follows the specification's schema resolution, and so ignores logical types. The library's own
+// check needs each schema as one text, stops at the first reason and has no bound on its time.
+type avroCheck struct {
+	*check
+	seen map[[2]*avro.SchemaField]bool // pairs of records, by their first fields, which all uses of a record share
+}
+
+func (m avroModel) checkReads(c *check, writer model) {
+	if w, ok := writer.(avroModel); ok {
+		a := avroCheck{c, map[[2]*avro.SchemaField]bool{}}
+		a.compare(m.root, w.root)
+	}
+}
+
+// avroPromotions lists the other types that each type reads.
+var avroPromotions = map[string][]string{
+	"long": {"int"}, "float": {"int", "long"}, "double": {"int", "long", "float"},
+	"bytes": {"string"}, "string": {"bytes"}, "record": {"error"}, "error": {"record"},
+}
+
+func shortName(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
+
+// matches reports whether two types correspond, whatever they contain.
+func (a *avroCheck) matches(reader, writer *avro.SchemaNode) bool {
+	a.spend(1 + len(reader.Aliases))
+	return (reader.Type == writer.Type || slices.Contains(avroPromotions[reader.Type], writer.Type)) &&
+		(shortName(reader.Name) == shortName(writer.Name) || slices.Contains(reader.Aliases, writer.Name))
+}
+
+func describeAvro(node *avro.SchemaNode) string {
+	return strings.TrimSpace(node.Type + " " + node.Name)
+}
+
+func (a *avroCheck) compare(reader, writer *avro.SchemaNode) {
+	switch {
+	case !a.spend(1):
+	case writer.Type == "union":
+		for i := range writer.Branches {
+			a.compare(reader, &writer.Branches[i])
+		}
+	case reader.Type == "union":
+		if branch := a.selectBranch(reader, writer); branch != nil {
+			a.compare(branch, writer)
+		} else {
+			a.reject("the reader's union has no branch for the writer's %s", describeAvro(writer))
+		}
+	case !a.matches(reader, writer):
+		if reader.Type == writer.Type {
+			a.reject("the reader's %s has another name than the writer's %s; add that name to its aliases", describeAvro(reader), writer.Name)
+		} else {
+			a.reject("the reader's %s cannot read the writer's %s", describeAvro(reader), describeAvro(writer))
+		}
+	case reader.Type == "array":
+		a.enter("[]")
+		a.compare(reader.Items, writer.Items)
+		a.leave()
+	case reader.Type == "map":
+		a.enter("{}")
+		a.compare(reader.Values, writer.Values)
+		a.leave()
+	case reader.Type == "fixed" && reader.Size != writer.Size:
+		a.reject("the reader's %s has %d bytes, and the writer's has %d", describeAvro(reader), reader.Size, writer.Size)
+	case reader.Type == "enum":
+		a.compareEnums(reader, writer)
+	case len(reader.Fields) > 0:
+		a.compareRecords(reader, writer)
+	}
+}
+
+// selectBranch returns the branch that readers use: the one with the writer's full name, or else the first that matches.
+func (a *avroCheck) selectBranch(union, writer *avro.SchemaNode) (first *avro.SchemaNode) {
+	for i := range union.Branches {
+		if branch := &union.Branches[i]; a.matches(branch, writer) {
+			if branch.Name == writer.Name {
+				return branch
+			}
+			if first == nil {
+				first = branch
+			}
+		}
+	}
+	return first
+}
+
+func (a *avroCheck) compareEnums(reader, writer *avro.SchemaNode) {
+	// A large enum may be used in many fields, and is usually unchanged.
+	if a.spend(len(writer.Symbols) / 64); slices.Equal(reader.Symbols, writer.Symbols) {
+		return
+	}
+	a.spend((len(reader.Symbols) + len(writer.Symbols)) / 4)
+	known := setOf(reader.Symbols)
+	missing := slices.DeleteFunc(slices.Clone(writer.Symbols), func(symbol string) bool { return known[symbol] })
+	if len(missing) > 0 && (!reader.HasEnumDefault || !known[reader.EnumDefault]) {
+		a.reject("the reader's %s has no default, and lacks the writer's symbols %s", describeAvro(reader), strings.Join(missing, ", "))
+	}
+}
+
+func setOf[T comparable](items []T) map[T]bool {
+	set := make(map[T]bool, len(items))
+	for _, item := range items {
+		set[item] = true
+	}
+	return set
+}
+
+func (a *avroCheck) compareRecords(reader, writer *avro.SchemaNode) {
+	pair := [2]*avro.SchemaField{&reader.Fields[0]}
+	if len(writer.Fields) > 0 {
+		pair[1] = &writer.Fields[0]
+	}
+	if a.seen[pair] {
+		return
+	}
+	a.seen[pair] = true
+	a.spend(len(writer.Fields))
+	written := make(map[string]*avro.SchemaField, len(writer.Fields))
+	for i := range writer.Fields {
+		written[writer.Fields[i].Name] = &writer.Fields[i]
+	}
+	for i := 0; i < len(reader.Fields) && a.spend(1+len(reader.Fields[i].Aliases)); i++ {
+		a.enter("." + reader.Fields[i].Name)
+		a.compareField(&reader.Fields[i], written)
+		a.leave()
+	}
+}
+
+func (a *avroCheck) compareField(field *avro.SchemaField, written map[string]*avro.SchemaField) {
+	source := written[field.Name]
+	for _, alias := range field.Aliases {
+		if other := written[alias]; source == nil {
+			source = other
+		} else if other != nil && other != source {
+			a.reject("the reader's field matches both %s and %s of the writer; remove an alias", source.Name, other.Name)
+			return
+		}
+	}
+	switch {
+	case source != nil:
+		a.compare(&field.Type, &source.Type)
+	case !field.HasDefault:
+		a.reject("the writer lacks this field, and the reader has no default for it")
+	case !a.fits(field.Default, &field.Type):
+		a.reject("the writer lacks this field, and the reader's default is not a value of its type")
+	}
+}
+
+// fits reports whether a default is a value of a type. Registries accept schemas with wrong defaults, but a
+// reader fails when it needs one.
+func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
+	a.enter("") // A record's default may need that of its fields without end.
+	defer a.leave()
+	if !a.spend(1 + len(node.Symbols)/64) {
+		return false
+	}
+	text, isText := value.(string)
+	number, isNumber := value.(json.Number)
+	object, isObject := value.(map[string]any)
+	switch node.Type {
+	case "null":
+		return value == nil
+	case "boolean":
+		return value == true || value == false
+	case "int", "long":
+		f, err := number.Float64()
+		return err == nil && (node.Type == "long" || f == float64(int32(f)))
+	case "float", "double":
+		_, err := strconv.ParseFloat(text, 64) // JSON has no number for NaN and Infinity.
+		return isNumber || err == nil
+	case "string", "bytes", "fixed":
+		return isText
+	case "enum":
+		return isText && slices.Contains(node.Symbols, text)
+	case "union":
+		return slices.ContainsFunc(node.Branches, func(branch avro.SchemaNode) bool { return a.fits(value, &branch) })
+	case "array":
+		items, isArray := value.([]any)
+		return isArray && !slices.ContainsFunc(items, func(item any) bool { return !a.fits(item, node.Items) })
+	case "map":
+		for _, item := range object {
+			if !a.fits(item, node.Values) {
+				return false
+			}
+		}
+		return isObject
+	}
+	return isObject && !slices.ContainsFunc(node.Fields, func(field avro.SchemaField) bool {
+		if item, ok := object[field.Name]; ok {
+			return !a.fits(item, &field.Type)
+		}
+		return !field.HasDefault || !a.fits(field.Default, &field.Type)
+	})
+}

@@ -1,0 +1,100 @@
+package evolution
+
+import (
+	"strings"
+	"testing"
+)
+
+func record(name string, fields ...string) string {
+	return `{"type":"record","name":"` + name + `","fields":[` + strings.Join(fields, ",") + `]}`
+}
+
+func field(name, kind string) string { return `{"name":"` + name + `","type":` + kind + `}` }
+
+func order(kind string) string { return record("Order", field("a", kind)) }
+
+func enum(rest string) string { return `{"type":"enum","name":"E","symbols":` + rest + `}` }
+
+var avroChanges = []change{
+	{"field with default", record("Order"), order(`["null","int"],"default":null`), "", ""},
+	{"field without default", record("Order"), order(`"int"`), "a: the writer lacks this field, and the reader has no default", ""},
+	{"wrong default", record("Order"), order(`"string","default":null`), "a: the writer lacks this field, and the reader's default is not", ""},
+	{"wrong default that is not needed", order(`"string"`), order(`"string","default":null`), "", ""},
+	{"default of a later branch", record("Order"), order(`["null","int"],"default":1`), "", ""},
+	{"default of a record", record("Order"), order(record("P", field("x", `"int","default":1`)) + `,"default":{}`), "", ""},
+	{"promotion", order(`"int"`), order(`"long"`), "", "a: the reader's int cannot read the writer's long"},
+	{"optional", order(`"int"`), order(`["null","int"]`), "", "a: the reader's int cannot read the writer's null"},
+	{"branch", `["null","int"]`, `["null","int","string"]`, "", "the top level: the reader's union has no branch for the writer's string"},
+	{
+		"nested",
+		order(`{"type":"array","items":{"type":"map","values":` + record("P", field("x", `"int"`)) + `}}`),
+		order(`{"type":"array","items":{"type":"map","values":` + record("P", field("x", `"string"`)) + `}}`),
+		"a[]{}.x: the reader's string", "a[]{}.x: the reader's int",
+	},
+	{"symbol", order(enum(`["A"]`)), order(enum(`["A","B"]`)), "", "a: the reader's enum E has no default, and lacks the writer's symbols B"},
+	{"default symbol", order(enum(`["A"],"default":"A"`)), order(enum(`["A","B"]`)), "", ""},
+	{"renamed field", order(`"int"`), record("Order", field("b", `"int","aliases":["a"]`)), "", "a: the writer lacks"},
+	{
+		"ambiguous alias", record("Order", field("a", `"int"`), field("b", `"int"`)), order(`"int","aliases":["b"]`),
+		"a: the reader's field matches both a and b", "b: the writer lacks",
+	},
+	{"renamed record", record("s.A"), record(`s.B","aliases":["A"],"doc":"`), "", "the top level: the reader's record s.A has another name"},
+	{"namespace", record("s.A"), record("t.A"), "", ""},
+	{
+		"full name selects the branch", record("s.A"), "[" + record("t.A") + "," + record("s.A", field("x", `"int"`)) + "]",
+		"x: the writer lacks", "",
+	},
+	{"size", `{"type":"fixed","name":"F","size":1}`, `{"type":"fixed","name":"F","size":2}`, "the top level: the reader's fixed F has 2", "the top"},
+	{
+		"decimal", `{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`,
+		`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "", "",
+	},
+	{"recursion", order(`["null","Order"]`), record("Order", field("a", `["null","Order"]`), field("b", `"int"`)), "b: the writer lacks", ""},
+	{
+		"reference", record("s.P", field("x", `"int"`)) + "---" + order(`"s.P"`), record("s.P", field("x", `"long"`)) + "---" + order(`"s.P"`),
+		"", "a.x: the reader's int",
+	},
+	{"escapes in a name", record("Order"), record("Order", field(`\u001b\n`, `"int"`)), `\x1b\n: the writer lacks`, ""},
+}
+
+func TestAvroChanges(t *testing.T) { testChanges(t, "AVRO", avroChanges) }
+
+func TestAvroFingerprints(t *testing.T) {
+	testFingerprints(t, "AVRO", [][]string{
+		{`"string"`, ` {"type": "string"} `},
+		{`{"type":"string","logicalType":"uuid"}`},
+		{
+			record("s.A", field("a", `["null","A"]`)),
+			`{"fields":[{"type":[{"type":"null"},"s.A"],"name":"a","order":"ascending","aliases":[]}],"namespace":"s","name":"A","type":"record"}`,
+		},
+		{record("t.A", field("a", `["null","A"]`))},
+		{order(`"double"`)},
+		{order(`"double","default":10`), order(`"double","default":10.0`)},
+		{order(`"double","default":1`)},
+		{order(`"double","doc":"x"`)},
+		{order(`"double","tags":["PII"]`)},
+		{order(enum(`["A","B"]`))},
+		{order(enum(`["B","A"]`))},
+	})
+}
+
+func TestInvalidAvro(t *testing.T) {
+	testInvalid(t, "AVRO", map[string]string{
+		``:                            "empty",
+		`{"type":`:                    "not JSON",
+		`"int" x`:                     "more text",
+		`7`:                           "",
+		`null`:                        "",
+		`{}`:                          "",
+		`{"type":"record"}`:           "",
+		`{"type":"array"}`:            "",
+		`["int","int"]`:               "",
+		`[["int"]]`:                   "",
+		record("A", "null"):           "",
+		enum(`["A","A"]`):             "",
+		order(`"Missing"`):            `"Missing"`,
+		order(`["Order","Order"]`):    `"Order" twice`,
+		`P => { ---` + order(`"int"`): `the reference "P"`,
+		record("A", field("a", `"int"`), field("a", `"int"`)): "",
+	})
+}
