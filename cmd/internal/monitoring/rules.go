@@ -36,11 +36,11 @@ func Alerts() []Alert {
 		},
 		{
 			"StelaHealthProblem", "max by (job, problem) (stela_health_problem{problem!~" + planned + "}) > 0", "5m", false,
-			"The health reports the problem {{ $labels.problem }}.", askHealth,
+			"The health report names the problem {{ $labels.problem }}.", askHealth,
 		},
 		{
 			"StelaPlannedStateLasts", "max by (job, problem) (stela_health_problem{problem=~" + planned + "}) > 0", "1d", false,
-			"The health has reported {{ $labels.problem }} for a day.", askHealth,
+			"The health report has named {{ $labels.problem }} for a day.", askHealth,
 		},
 		{
 			"StelaNoController", "(" + clusters + " unless on (job) stela_cluster_brokers) or absent(stela_cluster_brokers)", "1m", true,
