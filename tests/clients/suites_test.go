@@ -102,6 +102,8 @@ func TestFranzSuite(t *testing.T) {
 		covers(t, "franz-go", "its own tests")
 		run(t, brokers, *suiteTests)
 	})
+	// The suite does not expect a kill to interrupt a request. That is the likely cause of a failure
+	// here if the nodes' logs show that a leader was elected promptly.
 	t.Run("nodes killed", func(t *testing.T) {
 		covers(t, "franz-go", "its own tests while nodes are killed")
 		c := startNodes(t)
