@@ -162,11 +162,18 @@ func (s *Shard) ReadWithoutRepair(i record.Index, pos record.Position, start, by
 	return b, f, err
 }
 
-func (s *Shard) readStored(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
+func (s *Shard) readStored(i record.Index, pos record.Position, start, bytes uint32) (b []byte, f *frame.Frame, err error) {
 	if payload, f, ok := s.cached(pos); ok {
 		return slicePayload(payload, f, i, start, bytes)
 	}
-	return s.readDisk(i, pos, start, bytes)
+	err = s.log.readChecked(pos, func(h *reader) (err error) {
+		b, f, err = s.readRun(h, i, pos, start, bytes)
+		return err
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("read %d bytes at %d of entry %d of shard %d: %w", bytes, start, i, s.number, err)
+	}
+	return b, f, nil
 }
 
 // readRepaired is called after a read failed with cause. If the data is damaged, it returns a copy from another
@@ -223,17 +230,6 @@ func slicePayload(payload []byte, f *frame.Frame, i record.Index, start, bytes u
 		return nil, nil, fmt.Errorf("read %d bytes at %d of entry %d, which has %d: %w", bytes, start, i, len(payload), ErrNotFound)
 	}
 	return payload[start : start+bytes : start+bytes], f, nil
-}
-
-func (s *Shard) readDisk(i record.Index, pos record.Position, start, bytes uint32) (b []byte, f *frame.Frame, err error) {
-	err = s.log.readChecked(pos, func(h *reader) (err error) {
-		b, f, err = s.readRun(h, i, pos, start, bytes)
-		return err
-	})
-	if err != nil {
-		return nil, nil, fmt.Errorf("read %d bytes at %d of entry %d of shard %d: %w", bytes, start, i, s.number, err)
-	}
-	return b, f, nil
 }
 
 // readFooter reads an entry's header and tail from disk. The caller releases f.

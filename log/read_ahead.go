@@ -48,11 +48,10 @@ type readAheadCache struct {
 // An extent is a range of consecutive records of a segment, usually read with one call.
 type extent struct {
 	start    record.Position
-	end      record.Position // of the records; until endKnown is set, of the range being read
+	end      record.Position // of the records; until it is loaded, of the range being read
 	bound    record.Position // end of the segment's durable data
 	memory   int64           // of the frame
-	prefetch int             // number of extents to load after this one as soon as its end is known
-	endKnown bool            // end is final
+	prefetch int             // number of extents to load after this one
 	loaded   chan struct{}   // closed when the load has succeeded or failed
 
 	frame       *frame.Frame    // holds the data from start on; nil until it is loaded
@@ -106,19 +105,21 @@ func (a *readAheadCache) get(shard record.Shard, run *index.Run, sequential bool
 			if from != pos {
 				return nil, nil
 			}
-			if e, partial := a.addExtent(from, to, bytes, prefetch); e != nil {
+			if e := a.addExtent(from, to, bytes, prefetch); e != nil {
 				hasLoaded = true
-				a.load(e, partial)
+				a.load(e)
 			}
 		case e.frame == nil:
 			a.mu.Unlock()
 			<-e.loaded
 		default:
 			b, f := e.slice(cachedCommand{position: pos, index: run.Index, shard: shard}, run.Start, run.Bytes)
-			end, prefetch := e.end, a.markUsed(e)
+			a.touch(e)
+			end, prefetch, wasUsed := e.end, a.prefetchCount(), e.wasUsed
+			e.wasUsed = true
 			a.mu.Unlock()
-			if sequential && prefetch > 0 {
-				a.prefetch(end, prefetch, partialRecord{})
+			if sequential && !wasUsed {
+				a.prefetch(end, prefetch)
 			}
 			if f != nil {
 				a.log.stats.extentHits.Add(1)
@@ -172,17 +173,6 @@ func (e *extent) slice(command cachedCommand, start, bytes uint32) ([]byte, *fra
 	return batches, e.frame
 }
 
-// markUsed records a use of an extent. After the first use it returns the number of extents to load after it. The
-// caller holds a.mu.
-func (a *readAheadCache) markUsed(e *extent) int {
-	a.touch(e)
-	if e.wasUsed {
-		return 0
-	}
-	e.wasUsed = true
-	return a.prefetchCount()
-}
-
 // touch puts off the eviction of an extent. The caller holds a.mu.
 func (a *readAheadCache) touch(e *extent) {
 	if a.wasRead = true; e.use != nil {
@@ -200,9 +190,8 @@ func (a *readAheadCache) prefetchCount() int {
 }
 
 // prefetch loads up to n extents from a position on, up to the start of the tail cache. It skips cached extents.
-// If the end of one is not known yet, its load continues the prefetch. partial is the beginning of the record at
-// position at, if the previous extent contains it.
-func (a *readAheadCache) prefetch(at record.Position, n int, partial partialRecord) {
+// If one is still being loaded, its load continues the prefetch.
+func (a *readAheadCache) prefetch(at record.Position, n int) {
 	for ; n > 0; n-- {
 		from, to := a.log.writer.nextReadable(at)
 		if from == 0 || from >= a.log.tail.startPosition() {
@@ -216,22 +205,11 @@ func (a *readAheadCache) prefetch(at record.Position, n int, partial partialReco
 			at = end
 			continue
 		}
-		if e, overlap := a.addExtent(from, to, extentBytes, n-1); e != nil {
-			if overlap.frame == nil && partial.frame != nil && from == at && !a.isStale(partial.source) {
-				partial.frame.Retain()
-				overlap = partial
-			}
-			go a.load(e, overlap) // ends when the disk responds; close waits for it
+		if e := a.addExtent(from, to, extentBytes, n-1); e != nil {
+			go a.load(e) // ends when the disk responds; close waits for it
 		}
 		return
 	}
-}
-
-// isStale reports whether an extent may have bytes that a purge has removed.
-func (a *readAheadCache) isStale(e *extent) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return e.isStale
 }
 
 // promote returns the end of the cached extent that contains a position, and marks it as recently used, since it
@@ -244,7 +222,7 @@ func (a *readAheadCache) promote(from record.Position, n int) (end record.Positi
 		return 0, false
 	}
 	a.touch(e)
-	if !e.endKnown {
+	if e.frame == nil {
 		e.prefetch = max(e.prefetch, n)
 		return 0, true
 	}
@@ -252,15 +230,14 @@ func (a *readAheadCache) promote(from record.Position, n int) (end record.Positi
 }
 
 // addExtent adds an extent of some bytes at from, which ends at bound or the next extent at the latest. The
-// caller must load it, which enlarges it if its first record does not fit. partial is the
-// data at from that the previous extent has read already. It returns nil if another goroutine has added the
-// extent, or if the cache has no space.
-func (a *readAheadCache) addExtent(from, bound record.Position, bytes, prefetch int) (e *extent, partial partialRecord) {
+// caller must load it, which enlarges it if its first record does not fit. It returns nil if another goroutine
+// has added the extent, or if the cache has no space.
+func (a *readAheadCache) addExtent(from, bound record.Position, bytes, prefetch int) *extent {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	existing, next := a.extents.around(from)
 	if a.closed || existing != nil {
-		return nil, partialRecord{}
+		return nil
 	}
 	end := min(from+record.Position(bytes), bound)
 	if next != nil {
@@ -268,19 +245,15 @@ func (a *readAheadCache) addExtent(from, bound record.Position, bytes, prefetch 
 	}
 	memory := int64(frame.ClassSize(int(end - from)))
 	if !a.evictFor(memory) {
-		return nil, partialRecord{}
-	}
-	if previous := a.extents.find(from - 1); previous != nil && previous.frame != nil {
-		previous.frame.Retain()
-		partial = partialRecord{frame: previous.frame, bytes: previous.frame.Bytes()[from-previous.start:]}
+		return nil
 	}
 	if a.wasRead = true; a.idle == nil {
 		a.idle = time.AfterFunc(readAheadIdleTimeout, a.releaseIdle)
 	}
-	e = &extent{start: from, end: end, bound: bound, memory: memory, prefetch: prefetch, loaded: make(chan struct{})}
+	e := &extent{start: from, end: end, bound: bound, memory: memory, prefetch: prefetch, loaded: make(chan struct{})}
 	a.extents.add(e)
 	a.loading++
-	return e, partial
+	return e
 }
 
 // removeSegment removes a segment's extents.

@@ -338,8 +338,8 @@ func TestOldestExtentIsEvicted(t *testing.T) {
 	a := l.readAhead
 	load := func(i int) {
 		pos := runs[i].info.Position
-		e, left := a.addExtent(pos, pos+record.Position(segment.AlignUp(segment.HeaderBytes+int64(runs[i].info.Bytes))), extentBytes, 0)
-		a.load(e, left)
+		e := a.addExtent(pos, pos+record.Position(segment.AlignUp(segment.HeaderBytes+int64(runs[i].info.Bytes))), extentBytes, 0)
+		a.load(e)
 	}
 	checkCached := func(want ...int) {
 		t.Helper()
@@ -362,7 +362,7 @@ func TestOldestExtentIsEvicted(t *testing.T) {
 	load(6)
 	checkCached(0, 4, 6)
 	a.mu.Lock()
-	a.markUsed(a.extents.find(runs[4].info.Position))
+	a.touch(a.extents.find(runs[4].info.Position))
 	a.mu.Unlock()
 	load(8)
 	checkCached(4, 6, 8)

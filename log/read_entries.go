@@ -52,8 +52,8 @@ func (a *readAheadCache) loadEntries(positions []record.Position, room int64) {
 		if from != positions[0] { // The segment was removed.
 			continue
 		}
-		if e, partial := a.addExtent(from, to, segment.Align, 0); e != nil {
-			a.load(e, partial)
+		if e := a.addExtent(from, to, segment.Align, 0); e != nil {
+			a.load(e)
 			room -= e.memory // Only the load changes it.
 		}
 	}

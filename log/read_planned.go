@@ -85,7 +85,10 @@ func (p *ReadPlan) Announce() {
 		for count < len(rest) && SegmentOf(rest[count].start) == number {
 			count++
 		}
-		p.log.announce(number, rest[:count])
+		// A request for each run would cost as much as its read, so the later members of a group make none.
+		if !p.log.isLoadedWidely(rest[0].start) || !p.log.isLoadedWidely(rest[count-1].start) {
+			p.log.announce(number, rest[:count])
+		}
 		rest = rest[count:]
 	}
 }

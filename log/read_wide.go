@@ -37,8 +37,10 @@ type wideWindows struct {
 	loadedAt time.Time // of the last one
 }
 
-// window returns the record of the window at a position, and that of its segment. The caller holds w.mu.
-func (w *wideReads) window(at record.Position) (loaded *bool, all *wideWindows) {
+// claim reports whether the caller should load the window at a position.
+func (w *wideReads) claim(at record.Position) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if time.Since(w.usedAt) > widePause {
 		w.segments = map[int64]*wideWindows{}
 	}
@@ -47,27 +49,21 @@ func (w *wideReads) window(at record.Position) (loaded *bool, all *wideWindows) 
 	if w.segments[number] == nil {
 		w.segments[number] = new(wideWindows)
 	}
-	return &w.segments[number].loaded[offset/wideWindowBytes], w.segments[number]
-}
-
-// claim reports whether the caller should load the window at a position.
-func (w *wideReads) claim(at record.Position) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	loaded, all := w.window(at)
-	if *loaded || time.Since(w.missedAt) < widePause {
+	windows := w.segments[number]
+	if windows.loaded[offset/wideWindowBytes] || time.Since(w.missedAt) < widePause {
 		return false
 	}
-	*loaded, all.loadedAt = true, w.usedAt
+	windows.loaded[offset/wideWindowBytes], windows.loadedAt = true, w.usedAt
 	return true
 }
 
-// hasLoaded reports whether the page cache should have the window at a position by now.
-func (w *wideReads) hasLoaded(at record.Position) bool {
+// has reports whether the window at a position was requested in this pass, at least some time ago.
+func (w *wideReads) has(at record.Position, age time.Duration) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	loaded, all := w.window(at)
-	return *loaded && time.Since(all.loadedAt) > wideLoadTime
+	number, offset := segment.SplitPosition(at)
+	windows := w.segments[number]
+	return windows != nil && windows.loaded[offset/wideWindowBytes] && time.Since(windows.loadedAt) >= age && time.Since(w.usedAt) <= widePause
 }
 
 func (w *wideReads) noteMiss() {
@@ -88,7 +84,7 @@ func (w *wideReads) removeSegment(number int64) {
 // returns the rest of the budget. wanted is a position that some reader has yet to read; if the kernel has
 // dropped that again, loading pauses. See "Wide reads" in DESIGN.md.
 func (l *Log) LoadWidely(from, to, wanted record.Position, budget int64) int64 {
-	if l.wideReads.hasLoaded(wanted) && !l.isCached(wanted) {
+	if l.wideReads.has(wanted, wideLoadTime) && !l.isCached(wanted) {
 		l.wideReads.noteMiss()
 	}
 	end := l.tail.startPosition()
@@ -107,6 +103,11 @@ func (l *Log) LoadWidely(from, to, wanted record.Position, budget int64) int64 {
 		}
 	}
 	return budget
+}
+
+// isLoadedWidely reports whether a wide read has brought a position into the page cache, and it is still there.
+func (l *Log) isLoadedWidely(at record.Position) bool {
+	return l.wideReads.has(at, 0) && l.isCached(at)
 }
 
 // isCached returns false if the page cache is known to lack a position.

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/log/index"
 )
 
 func TestWideLoadsStayWithinTheirBudget(t *testing.T) {
@@ -21,5 +23,22 @@ func TestWideLoadsStayWithinTheirBudget(t *testing.T) {
 	}
 	if rest := l.LoadWidely(from, to, to, budget); rest <= 0 || l.Stats().PlannedBytes < count*entryBytes {
 		t.Errorf("the last call leaves %d of its budget, with %d bytes loaded in all", rest, l.Stats().PlannedBytes)
+	}
+}
+
+func TestRunsInAWideReadAreNotRequestedAgain(t *testing.T) {
+	l := open(t, testConfig(vfs.NewMem()))
+	info := lagReaders(t, l, 1, 1000)[0].info
+	announce := func() int64 {
+		before := l.Stats().PlannedReads
+		l.Shard(1).Announce([]index.Run{{Index: info.Index, Position: info.Position, Bytes: 1000}}, 1000)
+		return l.Stats().PlannedReads - before
+	}
+	if reads := announce(); reads != 1 {
+		t.Errorf("%d requests for a run, want 1", reads)
+	}
+	l.LoadWidely(info.Position, info.Position, info.Position, wideWindowBytes)
+	if reads := announce(); reads != 0 {
+		t.Errorf("%d requests for a run in a loaded window", reads)
 	}
 }
