@@ -111,7 +111,7 @@ func (h headline) cell(rows []*row, peer string) string {
 	}
 	text, best := number(own.median), true
 	for _, other := range headlinePeers {
-		if s := h.stats(rows, other.name); s.count > 0 && h.advantage(own.median, s.median) < 1 {
+		if s := h.stats(rows, other.name); other.name != peer && s.count > 0 && !h.winsEveryTurn(own, s) {
 			best = false
 		}
 	}
@@ -125,6 +125,14 @@ func (h headline) cell(rows []*row, peer string) string {
 		text += ", with errors"
 	}
 	return text
+}
+
+// winsEveryTurn reports whether a peer's worst turn is better than another's best one.
+func (h headline) winsEveryTurn(own, other summaryStats) bool {
+	if h.smallerIsBetter {
+		return own.max < other.min
+	}
+	return own.min > other.max
 }
 
 // advantage returns how many times better one figure is than another.
@@ -150,7 +158,8 @@ func renderHeadlines(page *bytes.Buffer, rows []*row, chart string) {
 	if len(cells) == 0 {
 		return
 	}
-	page.WriteString("## Summary\n\nThe best median is bold, and ¹ marks a single run. The chart compares turns of the same round.\n\n")
+	page.WriteString("## Summary\n\nA median is bold if each of its turns was better than all turns of the other peers, and ¹ marks a single run.\n" +
+		"The chart compares turns of the same round.\n\n")
 	if chart != "" {
 		page.WriteString("![Stela relative to each peer](" + chart + ")\n\n")
 	}

@@ -37,3 +37,17 @@ func TestHeadlineWithTLSShowsThePeersWithTLS(t *testing.T) {
 		t.Errorf("Stela is %v times better, want 3", factor)
 	}
 }
+
+func TestHeadlineHasNoWinnerIfTheTurnsOverlap(t *testing.T) {
+	var results []Result
+	for peer, rates := range map[string][]float64{peerStela: {205, 210, 221}, peerKafka: {175, 180, 268}} {
+		for i, rate := range rates {
+			results = append(results, Result{Workload: "B1", Peer: peer, Pair: i + 1, Figures: Figures{FigureThroughput: rate, FigureServerCPU: rate}})
+		}
+	}
+	for _, h := range headlines[:2] {
+		if own, other := h.cell(rowsOf(results), peerStela), h.cell(rowsOf(results), peerKafka); own != "210" || other != "180" {
+			t.Errorf("%s: %q against %q, want no bold figure", h.what, own, other)
+		}
+	}
+}

@@ -155,6 +155,11 @@ func compare(before, after reading, records, bytes int64) Figures {
 	if servers := after.servers - before.servers; servers > 0 && after.metrics[seriesGarbage] > 0 {
 		figures[FigureGarbage] = (after.metrics[seriesGarbage] - before.metrics[seriesGarbage]) / servers
 	}
+	if servers := after.servers - before.servers; servers > 0 && records > 0 {
+		figures[FigureServerRecordCPU] = 1e6 * servers / float64(records)
+		figures[FigureClientRecordCPU] = 1e6 * client / float64(records)
+		figures[FigureRecordCPU] = 1e6 * (servers + client) / float64(records)
+	}
 	if bytes == 0 {
 		return figures
 	}
@@ -166,11 +171,6 @@ func compare(before, after reading, records, bytes int64) Figures {
 	perGB(FigureMachineCPU, busy)
 	perGB(FigureServerCPU, after.servers-before.servers)
 	perGB(FigureClientCPU, client)
-	if servers := after.servers - before.servers; servers > 0 && records > 0 {
-		figures[FigureServerRecordCPU] = 1e6 * servers / float64(records)
-		figures[FigureClientRecordCPU] = 1e6 * client / float64(records)
-		figures[FigureRecordCPU] = 1e6 * (servers + client) / float64(records)
-	}
 	counted := func(name, series string, per float64) {
 		if _, ok := after.metrics[series]; ok && per > 0 {
 			figures[name] = (after.metrics[series] - before.metrics[series]) / per
