@@ -51,10 +51,15 @@ type Ballast struct {
 	closed             bool
 }
 
+// EmptyBallast returns a ballast that reserves nothing. Required writes still wait for space on a full disk.
+func EmptyBallast(fs FS, dir string, logger *slog.Logger) *Ballast {
+	return &Ballast{fs: fs, dir: dir, logger: logger, closing: make(chan struct{})}
+}
+
 // OpenBallast creates the ballast in its own directory if there is enough free space. On a full disk it uses the
 // files that are left.
 func OpenBallast(fs FS, dir string, logger *slog.Logger) *Ballast {
-	b := &Ballast{fs: fs, dir: dir, logger: logger, closing: make(chan struct{})}
+	b := EmptyBallast(fs, dir, logger)
 	names, err := fs.List(dir)
 	if err != nil { // it does not exist yet; on a full disk, refillFiles creates it later
 		_ = fs.MkdirAll(dir, private.DirMode)

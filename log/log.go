@@ -50,6 +50,7 @@ type Config struct {
 	Fatal        func(error)   // called once, on its own goroutine, after a write or sync failed or hung; must end the process
 	HangTimeout  time.Duration // timeout for calls to the disk, 0 for 2 s
 	Ballast      *Ballast      // space for required writes on a full disk; nil for none
+	NoReserve    bool          // segments grow as they are written, so a full disk may interrupt a write
 	AcceptLoss   bool          // the newest segments may be lost, with the markers that allowed the removal of older ones
 
 	// SpareLimit returns how much memory the entries of the last minutes may take (see Shard.KeepRecent),

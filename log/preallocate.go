@@ -69,9 +69,13 @@ func (p *segmentPreparer) prepare() {
 	config, number := &p.log.config, p.number
 	p.mu.Unlock()
 	err := config.checkSegmentFits()
+	size := config.SegmentBytes
+	if config.NoReserve {
+		size = 0
+	}
 	var file vfs.File
 	if err == nil {
-		file, err = segment.Prepare(config.FS, config.Dir, number, config.SegmentBytes)
+		file, err = segment.Prepare(config.FS, config.Dir, number, size) // fallocate rejects 0, which Prepare tolerates.
 	}
 	var ready *segmentOutput
 	if err == nil {

@@ -57,6 +57,10 @@ type Config struct {
 	SpreadLeaders bool             // over all nodes, even while one could lead all shards
 	NoAutoCreate  bool             // clients must create topics before they use them
 
+	// Dev makes a single node for development and tests. It reserves no disk space, and is ready only with all
+	// features. Its advertised Kafka address can be changed over HTTP while it runs.
+	Dev bool
+
 	// Certs is a directory with certificates that 'stela cert' made, or any with the same names. With it, clients and other nodes
 	// connect over TLS.
 	Certs       string
@@ -215,6 +219,9 @@ func (c Config) Validate() error {
 	c = c.withDefaults()
 	if c.Node < 1 {
 		return fmt.Errorf("node %d: a node's number is 1 or more", c.Node)
+	}
+	if err := c.validateDev(); err != nil {
+		return err
 	}
 	names := map[string]bool{}
 	for _, listener := range c.Kafka {

@@ -229,11 +229,15 @@ func (s *Server) openStorage() error {
 	}
 	peers := known.Addresses(c.peers()) // those that have a copy of the data
 	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == members.Joining })
-	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
+	if c.Dev {
+		s.ballast = log.EmptyBallast(fs, c.Data, s.logger)
+	} else {
+		s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
+	}
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
 		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(os.DirFS("/")), Direct: c.DirectIO,
-		Pool: s.pool, Logger: s.logger, Fatal: s.fatal, HangTimeout: c.Timing.DiskHang, Ballast: s.ballast,
+		Pool: s.pool, Logger: s.logger, Fatal: s.fatal, HangTimeout: c.Timing.DiskHang, Ballast: s.ballast, NoReserve: c.Dev,
 	}
 	s.log, err = log.Open(stored)
 	if foreign, ok := errors.AsType[*log.ForeignError](err); ok && len(peers) > 1 {
@@ -387,7 +391,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
-		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Extend: s.config.Console.mount(),
+		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Advertise: s.advertiser(), Extend: s.config.Console.mount(),
 		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
 		Schemas: decoding, RequestTimeout: s.replication.Stretch(gateway.DefaultRequestTimeout),
 	})
@@ -426,7 +430,7 @@ func closeListener(listener io.Closer) func() error {
 func (s *Server) Addresses() Addresses { return s.addresses }
 
 // Ready returns nil when the node has joined, has caught up and can serve, else the reason.
-func (s *Server) Ready() error { return s.broker.Ready() }
+func (s *Server) Ready() error { return cmp.Or(s.broker.Ready(), s.checkDevLevel()) }
 
 // Run waits until ctx ends or the node cannot go on, and closes it. It returns nil in the first case.
 func (s *Server) Run(ctx context.Context) error {

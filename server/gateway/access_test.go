@@ -254,6 +254,9 @@ var routeAccesses = map[string]routeAccess{
 	"PUT /v1/backup/adoption":          {operation: kadm.OpAlter, status: 409},
 	"DELETE /v1/backup/chains/{chain}": {target: "/v1/backup/chains/a", operation: kadm.OpAlter, status: 409},
 
+	// It is no development node.
+	"PUT /v1/cluster/advertised": {target: "/v1/cluster/advertised?kafka=localhost:1", operation: kadm.OpAlter, status: 409},
+
 	// The only node can be neither removed nor drained.
 	"DELETE /v1/cluster/nodes/{node}":       {target: "/v1/cluster/nodes/1", operation: kadm.OpAlter, status: 409},
 	"PUT /v1/cluster/nodes/{node}/drain":    {target: "/v1/cluster/nodes/1/drain", operation: kadm.OpAlter, status: 409},

@@ -51,6 +51,8 @@ type Config struct {
 	Meters *access.Meters
 	// Schemas decodes the records that reads and searches return. It may be nil.
 	Schemas *schemas.Registry
+	// Advertise changes the address that Kafka clients are told. It is nil unless this is a development node.
+	Advertise func(host string, port int32)
 	// Extend, if not nil, is called with the HTTP server once it has the routes of the API. Its own
 	// routes get their metrics from the second argument.
 	Extend func(*httpserver.Server, *metrics.Gateway)

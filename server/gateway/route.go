@@ -72,6 +72,7 @@ func (s *Server) addRoutes() {
 	serve("DELETE", node, "node_remove", onCluster(access.Alter), s.changeNode((*membership.Service).Remove))
 	serve("PUT", node+"/drain", "node_drain", onCluster(access.Alter), s.changeNode((*membership.Service).Drain))
 	serve("DELETE", node+"/drain", "node_resume", onCluster(access.Alter), s.changeNode((*membership.Service).Resume))
+	serve("PUT", "/v1/cluster/advertised", "advertise", onCluster(access.Alter), s.advertise)
 	serve("GET", "/v1/backup", "backup", onCluster(access.Alter), s.backup)
 	serve("GET", "/v1/tier/verification", "tier_verify", onCluster(access.Alter), s.verifyTier)
 	serve("PUT", "/v1/tier/adoption", "tier_adopt", onCluster(access.Alter), s.serveRepair(s.adoptTier, "", "acceptLoss"))

@@ -63,6 +63,9 @@ func (c *connection) reachableEndpoints(replicas *broker.Replicas) []endpoint {
 // client has connected.
 func (c *connection) self(rack string) endpoint {
 	l := c.listener.Advertised
+	if changed := c.server.readvertised.Load(); changed != nil && changed.Name == l.Name {
+		l = *changed
+	}
 	if l.Host == "" {
 		if host, _, err := net.SplitHostPort(c.conn.LocalAddr().String()); err == nil {
 			l.Host = host

@@ -58,6 +58,12 @@ func Listen(network network.Network, listeners []Listener) ([]BoundListener, err
 	return bound, nil
 }
 
+// Advertise changes the address that the clients of the first listener are told for this node. The cluster's
+// metadata keeps the earlier one, so this suits only a single node.
+func (s *Server) Advertise(host string, port int32) {
+	s.readvertised.Store(&meta.Listener{Name: s.config.Listeners[0].Advertised.Name, Host: host, Port: port})
+}
+
 // advertisedListener returns what clients are told about l, which listens on address.
 func advertisedListener(l Listener, address net.Addr) (meta.Listener, error) {
 	host, port, err := splitAddress(l.Bind)

@@ -59,7 +59,8 @@ type Server struct {
 	quotas         func() *access.Quotas
 	supports       func(meta.Feature) bool
 	meters         *access.Meters
-	ctx            context.Context // ends with Close; the parent of all connections' contexts
+	readvertised   atomic.Pointer[meta.Listener] // see Advertise; nil until then
+	ctx            context.Context               // ends with Close; the parent of all connections' contexts
 	stop           context.CancelFunc
 	running        sync.WaitGroup // accept loops and connections
 
