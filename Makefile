@@ -21,7 +21,7 @@ export GOFLAGS     += '-toolexec=env GOGC=400'
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
 MODULES   := . examples tests/clients bench/peers
-SCRIPTS   := $(wildcard .ci/*) tests/clients/install tests/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
+SCRIPTS   := $(wildcard .ci/*) tests/clients/install tests/devnode/with-podman tests/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
 WEB       := tests/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
@@ -213,7 +213,7 @@ NO_REGISTRY := LEFT OUT: make schemas, which needs SCHEMA_REGISTRY=URL. Decoding
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
 	@$(if $(SCHEMA_REGISTRY),,trap 'echo "$(NO_REGISTRY)"' EXIT;) \
-	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages chart
+	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages containers chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -298,6 +298,13 @@ endurance: lint-clients ## run the built archive with services and workers for L
 .PHONY: packages
 packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
 	@packaging/check
+
+.PHONY: containers
+containers: build ## run the image and compose.yaml under Podman, and the fixtures of docs/testing.md (needs root and micromamba)
+	@tests/clients/install containers
+	@packaging/dist "$$($(GO) env GOOS)/$$($(GO) env GOARCH)"
+	@$(GOTEST) containers $(TAGS) -timeout 15m -exec '$(CURDIR)/tests/devnode/with-podman' ./tests/devnode \
+		-args -tools "$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}"
 
 .PHONY: chart
 chart: ## run the Helm chart's pods as processes under Kubernetes' control plane (needs root and micromamba)

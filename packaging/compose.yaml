@@ -19,10 +19,6 @@ x-node: &node
   environment:
     STELA_PEERS: 1=stela-1:33145,2=stela-2:33145,3=stela-3:33145
     STELA_INSECURE: "true"
-  healthcheck:
-    test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:9644/health/ready"]
-    interval: 5s
-    start_period: 1m
 
 services:
   stela-1:

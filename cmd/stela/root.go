@@ -93,7 +93,7 @@ credentials of a cluster under a name.`,
 		streamcmd.New(g), recordcmd.NewReplay(g), offlinecmd.NewDump(g), offlinecmd.NewRecover(g), backupcmd.NewBackup(g), backupcmd.NewRestore(g), backupcmd.NewTier(g),
 		securitycmd.NewCert(g), securitycmd.NewUser(g), securitycmd.NewACL(g), securitycmd.NewQuota(g), newGenerate(g), scriptscmd.New(g), newVersion(g),
 	)
-	root.AddCommand(contextcmd.New(g), debugcmd.New(g), linkcmd.New(g), offlinecmd.NewSalvage(g))
+	root.AddCommand(contextcmd.New(g), debugcmd.New(g), linkcmd.New(g), offlinecmd.NewSalvage(g), servecmd.NewReady(g))
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host", "produce --key")

@@ -27,6 +27,8 @@ import (
 // podRenewInterval is how often a pod issues its certificates again, and so takes up a renewed CA.
 const podRenewInterval = 24 * time.Hour
 
+func (c *serve) isPod() bool { return c.podDomain != "" || c.podCA != "" || c.podRack != "" }
+
 func (c *serve) checkPodFlags(cmd *cobra.Command) error {
 	if c.podDomain == "" && c.podRack != "" {
 		return command.Usagef("--pod-rack needs --pod-domain; outside Kubernetes, set the broker config broker.rack")

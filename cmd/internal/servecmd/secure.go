@@ -164,7 +164,11 @@ func printFirstCommands(w io.Writer, folder, broker string) {
 
 // firstAddress returns how this machine reaches one of a node's listeners.
 func firstAddress(listeners map[string]string) string {
-	address := listeners[slices.Min(slices.Collect(maps.Keys(listeners)))]
+	return localAddress(listeners[slices.Min(slices.Collect(maps.Keys(listeners)))])
+}
+
+// localAddress replaces a host that means all addresses with the loopback address.
+func localAddress(address string) string {
 	host, port, _ := net.SplitHostPort(address)
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		return net.JoinHostPort("127.0.0.1", port)

@@ -21,6 +21,9 @@ import (
 // serve holds the flags of one node.
 type serve struct {
 	*cli.Globals
+	dev         bool
+	withParent  bool
+	inContainer bool
 	node        int32
 	data        string
 	kafka       []string
@@ -58,6 +61,8 @@ type serve struct {
 	podRack     string
 	diagnostics diagnostics
 	registry    cli.RegistryFlags
+
+	temporary *temporaryData // the data directory if it must be deleted at the exit, or else nil
 }
 
 // diagnostics has the flags for logging and profiling.
@@ -78,6 +83,10 @@ every node with the same --peers and its own --node. A node with an empty
 directory and a new number joins a running cluster with --join. A single node
 lets others join if it runs with --raft.
 
+--dev starts a throwaway node for development and tests. Unless --data names a
+directory, it uses a small temporary one and deletes it at its exit. Once it is
+ready, it prints its addresses as one line of JSON. Port 0 picks a free port.
+
 A Kafka listener is [name://]host:port[,advertised-host:port]: the address to
 listen on and, if clients need a different one, the address to advertise.
 
@@ -89,6 +98,7 @@ access instead.
 A small memory limit, from GOMEMLIMIT or a cgroup, lowers the default cache sizes.
 Without it, memory is bounded by the sizes below plus the requests in flight.`,
 		Example: `  stela serve
+  stela serve --dev --kafka 127.0.0.1:0 --http 127.0.0.1:0
   stela serve --tier s3://history/stela
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
   stela serve --certs certs --auth required --node 1 --kafka 10.0.0.1:9092 \
@@ -104,8 +114,17 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 			if c.tier.Grace == 0 && command.SourceOf(cmd.Flag("tier-grace")) != command.Unset {
 				c.tier.Grace = -1 // See zeroDisables.
 			}
-			if c.podDomain != "" || c.podCA != "" || c.podRack != "" {
+			if c.dev {
+				return c.runDev(cmd)
+			}
+			if c.withParent {
+				return command.Usagef("--exit-with-parent is only for a development node; add --dev")
+			}
+			if c.isPod() {
 				return c.runPod(cmd)
+			}
+			if err := c.checkContainer(cmd); err != nil {
+				return err
 			}
 			if err := c.applySecure(cmd); err != nil {
 				return err
@@ -114,6 +133,9 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 		},
 	}
 	flags := cmd.Flags()
+	flags.BoolVar(&c.dev, "dev", false, "run a throwaway node for development and tests, which deletes its data at its exit unless --data is given")
+	flags.BoolVar(&c.withParent, "exit-with-parent", false, "with --dev, stop when the process that started the node has exited, such as a test runner that was killed")
+	flags.BoolVar(&c.inContainer, "in-container", false, "require addresses that published ports can reach, and respond to 'stela ready'; the container image sets it")
 	flags.Int32Var(&c.node, "node", server.DefaultNode, "this node's number, starting at 1")
 	flags.StringVar(&c.data, "data", server.DefaultData, "the data `directory`")
 	flags.StringArrayVar(&c.kafka, "kafka", []string{server.DefaultKafkaAddress}, "a `listener` for Kafka clients; may be repeated")
@@ -188,7 +210,7 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		Insecure:      c.insecure,
+		Insecure: c.insecure, Dev: c.dev,
 		SpreadLeaders: c.spread, HoldFeatureLevel: c.holdLevel,
 		Join: c.join, Backup: c.backup, Tier: c.tier, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
@@ -223,6 +245,9 @@ func (c *serve) config() (server.Config, error) {
 			logger.Warn("a broker config is given twice, and only the last value counts", "config", name)
 		}
 		config.BrokerConfigs[name] = value
+	}
+	if c.dev {
+		setDevDefaults(&config)
 	}
 	if err := config.Validate(); err != nil {
 		return config, wrongSetting("", err)
@@ -262,6 +287,11 @@ func (c *serve) runOnce(ctx context.Context) error {
 	if err := checkTokenScope(config); err != nil {
 		return err
 	}
+	if c.temporary == nil {
+		if err := keepNamedData(config.Data); err != nil {
+			return err
+		}
+	}
 	if c.secure {
 		if err := createCertificates(config); err != nil {
 			return err
@@ -275,7 +305,7 @@ func (c *serve) runOnce(ctx context.Context) error {
 	logger := config.Logger
 	config.Fatal = func(err error) {
 		if !errors.Is(err, server.ErrRejoin) {
-			cli.ExitAfterReport(c.Err, markFinal(err), os.Exit) // no shutdown, since the disk may hang
+			cli.ExitAfterReport(c.Err, markFinal(err), c.exit) // no shutdown, since the disk may hang
 		}
 	}
 	timerslack.Raise()
@@ -286,14 +316,23 @@ func (c *serve) runOnce(ctx context.Context) error {
 	if node == nil {
 		return nil
 	}
-	go reloadOn(hangups, node, logger) // ends with stopCatching
+	if !c.dev {
+		go reloadOn(hangups, node, logger) // ends with stopCatching
+	}
+	if c.inContainer {
+		defer serveReadiness(readinessSocket, node.Ready, logger)()
+	}
 	addresses := node.Addresses()
 	logger.Info("node is up", "node", config.Node, "data", config.Data, "kafka", addresses.Kafka, "http", addresses.HTTP,
 		"version", config.Version)
 	if url := node.ConsoleURL(); url != "" {
 		logger.Info("console is up", "url", url)
 	}
-	if c.secure {
+	if c.dev {
+		if err := c.announceDev(ctx, node, config); err != nil {
+			return errors.Join(err, node.Close())
+		}
+	} else if c.secure {
 		printFirstCommands(c.Out, config.Certs, firstAddress(addresses.Kafka))
 	}
 	err = systemdOf(c.Terminal).run(ctx, node, logger)

@@ -1,0 +1,144 @@
+package servecmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/log"
+)
+
+const (
+	temporaryPrefix = "stela-dev-"
+	// temporaryMark is the file that allows the deletion of a data directory. It contains the directory's
+	// name, so that a copy or a renamed directory stays. The directory's node holds a lock on it, which the
+	// kernel releases even after SIGKILL.
+	temporaryMark = "temporary"
+)
+
+// temporaryData is a data directory that a development node has created for itself.
+type temporaryData struct {
+	path string
+	mark *os.File // locked while it is open
+}
+
+// newTemporaryData creates a directory in parent, and deletes those that killed nodes have left there.
+func newTemporaryData(parent string) (*temporaryData, error) {
+	removeAbandonedData(parent)
+	path, err := os.MkdirTemp(parent, temporaryPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("create a temporary data directory: %w", err)
+	}
+	mark, err := os.OpenFile(filepath.Join(path, temporaryMark), os.O_RDWR|os.O_CREATE|os.O_EXCL, private.FileMode)
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(path))
+	}
+	d := &temporaryData{path: path, mark: mark}
+	// Another node that is starting may hold the lock for a moment. It leaves the directory alone, since the mark is empty.
+	if err = syscall.Flock(int(mark.Fd()), syscall.LOCK_EX); err == nil {
+		_, err = mark.WriteString(filepath.Base(path))
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("mark %s as temporary: %w", path, err), d.remove())
+	}
+	return d, nil
+}
+
+// remove deletes the directory. The mark goes last, so that a later node finishes an interrupted deletion.
+func (d *temporaryData) remove() error {
+	defer d.mark.Close()
+	entries, _ := os.ReadDir(d.path) // RemoveAll reports the same problems.
+	for _, entry := range entries {
+		if entry.Name() == temporaryMark {
+			continue
+		}
+		if err := os.RemoveAll(filepath.Join(d.path, entry.Name())); err != nil {
+			return fmt.Errorf("delete the temporary data: %w", err)
+		}
+	}
+	return os.RemoveAll(d.path)
+}
+
+// lockMark opens and locks the mark of a directory. It fails with EWOULDBLOCK if another process holds the lock.
+func lockMark(path string) (*os.File, error) {
+	mark, err := os.OpenFile(filepath.Join(path, temporaryMark), os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(mark.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(err, mark.Close())
+	}
+	return mark, nil
+}
+
+// marks reports whether a mark that was just opened belongs to a directory.
+func marks(mark *os.File, path string) bool {
+	name, err := io.ReadAll(io.LimitReader(mark, 256))
+	return err == nil && string(name) == filepath.Base(path)
+}
+
+// removeAbandonedData deletes this user's temporary directories in parent whose nodes are gone. Errors are
+// ignored, because they must not keep a new node from starting.
+func removeAbandonedData(parent string) {
+	entries, _ := os.ReadDir(parent)
+	for _, entry := range entries {
+		if entry.IsDir() && strings.HasPrefix(entry.Name(), temporaryPrefix) && isOwn(entry) {
+			removeIfAbandoned(filepath.Join(parent, entry.Name()))
+		}
+	}
+}
+
+func isOwn(entry fs.DirEntry) bool {
+	info, err := entry.Info()
+	if err != nil {
+		return false
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && int(stat.Uid) == os.Geteuid()
+}
+
+func removeIfAbandoned(path string) {
+	mark, err := lockMark(path)
+	if err != nil {
+		return
+	}
+	defer mark.Close()
+	if !marks(mark, path) {
+		return
+	}
+	// A command such as 'stela recover' may be using the directory.
+	if lock, err := log.OSFS().Lock(filepath.Join(path, "LOCK")); err == nil {
+		defer lock.Close()
+		_ = (&temporaryData{path: path, mark: mark}).remove()
+	}
+}
+
+// keepNamedData makes sure that no node deletes a directory that the user has named, even if a killed
+// development node has left it behind.
+func keepNamedData(path string) error {
+	path, err := filepath.EvalSymlinks(path)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil || !strings.HasPrefix(filepath.Base(path), temporaryPrefix) {
+		return nil //nolint:nilerr // The node creates a missing directory, and reports other problems.
+	}
+	mark, err := lockMark(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return ExplainServe(fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", path, err))
+	}
+	defer mark.Close()
+	if !marks(mark, path) {
+		return nil
+	}
+	return errors.Join(mark.Truncate(0), os.Remove(mark.Name())) // A node that is starting may have the mark open.
+}
