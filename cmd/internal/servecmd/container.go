@@ -86,7 +86,8 @@ func serveReadiness(socket string, ready func() error, logger *slog.Logger) (sto
 			conn, err := listener.Accept()
 			if errors.Is(err, net.ErrClosed) {
 				return
-			} else if err != nil {
+			}
+			if err != nil {
 				<-time.After(time.Second) // The process may be out of file descriptors.
 				continue
 			}

@@ -122,12 +122,15 @@ func removeIfAbandoned(path string) {
 // keepNamedData makes sure that no node deletes a directory that the user has named, even if a killed
 // development node has left it behind.
 func keepNamedData(path string) error {
-	path, err := filepath.EvalSymlinks(path)
-	if err == nil {
-		path, err = filepath.Abs(path)
+	// The node creates a directory that is missing, and reports other problems with its path.
+	if absolute, err := filepath.Abs(path); err == nil {
+		path = absolute
 	}
-	if err != nil || !strings.HasPrefix(filepath.Base(path), temporaryPrefix) {
-		return nil //nolint:nilerr // The node creates a missing directory, and reports other problems.
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		path = resolved
+	}
+	if !strings.HasPrefix(filepath.Base(path), temporaryPrefix) {
+		return nil
 	}
 	mark, err := lockMark(path)
 	switch {
