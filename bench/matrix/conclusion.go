@@ -8,17 +8,26 @@ import (
 
 // conclusionText refers to a cell as {row/design/figure}. The design "baselines" stands for the
 // range of all baselines.
-const conclusionText = `- **A service fails:** without payment, the event-driven shop accepts {payment/events/orders accepted} of orders, a monolith {payment/monolith/orders accepted}, and HTTP services with a job queue {payment/http-queue/orders accepted}.
-- **Storage fails:** when a disk is lost, the shop loses {disk/events/orders lost} orders, and the unreplicated baselines lose {disk/baselines/orders lost}. Without a quorum, the shop accepts {quorum/events/orders accepted}, and ships {quorum/events/orders shipped after an error} orders after an error.
-- **The shop grows:** a new consumer changes {integration/events/lines changed in existing code} lines of its existing code, against {integration/baselines/lines changed in existing code}.
-- **It costs** {cost/events/processes} processes against {cost/baselines/processes}, {cost/events/CPU-seconds per 1,000 orders} CPU-seconds per 1,000 orders against {cost/baselines/CPU-seconds per 1,000 orders}, {cost/events/MB written to disk per 1,000 orders} MB of writes against {cost/baselines/MB written to disk per 1,000 orders}, and {cost/events/p50 from submission to the last step, ms} ms per order against {cost/baselines/p50 from submission to the last step, ms}.
-- **Choose it** if orders must survive a disk and consumers keep being added. Otherwise a job queue and an audit table give most of the benefit for less.
+const conclusionText = `| | services on Stela | a monolith or HTTP services |
+|---|---|---|
+| orders accepted while payment is down | {payment/events/orders accepted} | {payment/baselines/orders accepted} |
+| orders accepted without a quorum, or without the only database | {quorum/events/orders accepted} | {quorum/baselines/orders accepted} |
+| orders lost while payment is down | {payment/events/orders lost} | {payment/baselines/orders lost} |
+| orders lost with a disk | {disk/events/orders lost} | {disk/baselines/orders lost} |
+| lines of existing code that a new consumer changes | {integration/events/lines changed in existing code} | {integration/baselines/lines changed in existing code} |
+| processes | {cost/events/processes} | {cost/baselines/processes} |
+| CPU-seconds per 1,000 orders | {cost/events/CPU-seconds per 1,000 orders} | {cost/baselines/CPU-seconds per 1,000 orders} |
+| MB written to disk per 1,000 orders | {cost/events/MB written to disk per 1,000 orders} | {cost/baselines/MB written to disk per 1,000 orders} |
+| time for an order, p50, ms | {cost/events/p50 from submission to the last step, ms} | {cost/baselines/p50 from submission to the last step, ms} |
+
+Build services on the log if orders must survive a disk and consumers keep being added. Otherwise a job queue and an
+audit table give most of the benefit for less.
 
 `
 
 var cellReference = regexp.MustCompile(`\{(.+?)/(.+?)/(.+?)\}`)
 
-// conclusion returns the lines that open the page, or "" if the report lacks one of their figures.
+// conclusion returns the table that opens the page, or "" if the report lacks one of its figures.
 func (r *Report) conclusion() string {
 	complete := len(r.designs) == len(designs())
 	text := cellReference.ReplaceAllStringFunc(conclusionText, func(reference string) string {

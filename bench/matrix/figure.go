@@ -36,8 +36,8 @@ func (f figure) String() string {
 	return bench.Number(f.value)
 }
 
-// against formats a baseline's figure, and says so if it equals or beats ours.
-func (f figure) against(ours figure) string {
+// lead returns 1 if a baseline's figure beats ours, 0 if it is within the noise, and otherwise -1.
+func (f figure) lead(ours figure) int {
 	lead, noise := ours.value-f.value, 0.0
 	switch f.scale {
 	case percent:
@@ -48,8 +48,19 @@ func (f figure) against(ours figure) string {
 	}
 	switch {
 	case lead > noise:
-		return "**" + f.String() + " (better)**"
+		return 1
 	case lead >= -noise:
+		return 0
+	}
+	return -1
+}
+
+// against formats a baseline's figure, and says so if it equals or beats ours.
+func (f figure) against(ours figure) string {
+	switch f.lead(ours) {
+	case 1:
+		return "**" + f.String() + " (better)**"
+	case 0:
 		return f.String() + " (equal)"
 	}
 	return f.String()

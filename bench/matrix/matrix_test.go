@@ -168,10 +168,13 @@ func TestUpdateOfThePublishedPage(t *testing.T) {
 		disk.results = append(disk.results, result{figures: []figure{headline("orders lost", counted, lost)}})
 	}
 	page := rewrite(disk)
-	for _, want := range []string{"loses 1 orders, and the unreplicated baselines lose 3 to 9.", "Rows `disk`:\n\na new run", "## A disk is lost", "## Cost"} {
+	for _, want := range []string{"| orders lost with a disk | 1 | 3 to 9 |", "Rows `disk`:\n\na new run", "## A disk is lost", "## Cost"} {
 		if strings.Count(page, want) != 1 {
 			t.Errorf("the page does not have %q once", want)
 		}
+	}
+	if strings.Contains(page, "| orders lost | 0 (equal) | 0 (equal) | 0 (equal) | 0 (equal) | 0 (equal) |") {
+		t.Error("the page has a row in which all designs are equal")
 	}
 	if text := (&Report{designs: designs(), sections: []section{disk}}).conclusion(); text != "" {
 		t.Errorf("a single row led to the conclusion %q", text)

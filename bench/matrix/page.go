@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,8 +16,9 @@ import (
 
 const introduction = `# Architecture matrix
 
-%sOne shop is built as a monolith, as synchronous HTTP services and as event-driven services on Stela.
-This page shows how each design copes with changes and failures, and what it costs. [Method](#method)
+One shop is built as a monolith, as synchronous HTTP services and as event-driven services on Stela.
+
+%sThis page shows how each design copes with changes and failures, and what it costs. [Method](#method)
 names the command that generated each row, and the commit that its figures describe.
 
 `
@@ -24,7 +26,8 @@ names the command that generated each row, and the commit that its figures descr
 const marks = `A baseline is marked "equal" or "better" where it matches or beats the event-driven services. Counts
 are equal if they are the same, percentages within one point, and other figures within a tenth. The
 baselines have no broker, so in the rows on the leader and the quorum they get a different fault, which
-those sections describe.
+those sections describe. The tables leave out the figures in which all designs are equal. The file figures.json
+beside the charts has them all.
 
 `
 
@@ -81,7 +84,9 @@ func (r *Report) Write(file string) error {
 	for _, s := range r.sections {
 		title := make([]string, len(head))
 		title[0] = "**" + s.title + "**"
-		overview = append(append(overview, title), r.rows(s, true)...)
+		if rows := r.rows(s, true); len(rows) > 0 {
+			overview = append(append(overview, title), rows...)
+		}
 	}
 	bench.WriteTable(page, head, overview)
 	for _, s := range r.sections {
@@ -94,7 +99,9 @@ func (r *Report) Write(file string) error {
 		if s.hasChart() {
 			fmt.Fprintf(page, "![Timeline: %s](%s/%s.svg)\n\n", s.title, url.PathEscape(filepath.Base(charts)), s.id)
 		}
-		bench.WriteTable(page, head, r.rows(s, false))
+		if rows := r.rows(s, false); len(rows) > 0 {
+			bench.WriteTable(page, head, rows)
+		}
 	}
 	page.WriteString("## Method\n\n")
 	r.writeOrigins(page)
@@ -121,11 +128,12 @@ func (r *Report) writeOrigins(page *bytes.Buffer) {
 
 func (r *Report) hasOurs() bool { return r.designs[len(r.designs)-1].onLog }
 
-// rows returns either the headline figures of a section or the others.
+// rows returns either the headline figures of a section or the others, if the designs differ in them.
 func (r *Report) rows(s section, headlines bool) (rows [][]string) {
 	last := len(s.results) - 1
 	for i, ours := range s.results[last].figures {
-		if ours.headline != headlines {
+		differs := func(other result) bool { return other.figures[i].lead(ours) != 0 }
+		if ours.headline != headlines || r.hasOurs() && last > 0 && !slices.ContainsFunc(s.results[:last], differs) {
 			continue
 		}
 		row := []string{ours.name}
