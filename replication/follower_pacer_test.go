@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -25,13 +24,22 @@ func TestFollowerPacer(t *testing.T) {
 				c.must(1, strings.Repeat("x", 32<<10))
 			}
 		}
+		awaitFollowers := func() {
+			eventually(t, "the followers have everything", 10*time.Second, func() error {
+				if lag := leader.node.Group(1).log.BytesFrom(leader.node.Group(1).FollowerProgress()[1] + 1); lag > 0 {
+					return fmt.Errorf("%d bytes are missing", lag)
+				}
+				return nil
+			})
+		}
 		write(1024)
-		eventually(t, "followers have everything", 10*time.Second, func() error {
-			if took := wait(); took > 0 {
-				return errors.New("the leader waited")
-			}
-			return nil
-		})
+		awaitFollowers()
+		if took := wait(); took > 0 {
+			t.Errorf("the leader waited %s before any follower lagged", took)
+		}
+		// The pacer counts a pause from the call in which it sees progress, so there must be some after the last call.
+		write(32)
+		awaitFollowers()
 		var follower *testNode
 		for _, n := range c.nodes {
 			if n != nil && n != leader {
@@ -49,12 +57,7 @@ func TestFollowerPacer(t *testing.T) {
 		}
 		write(9 * 1024)
 		c.pipes.Unblock(fmt.Sprintf("node%d", leader.number), fmt.Sprintf("node%d", follower.number))
-		eventually(t, "the follower has everything", 10*time.Second, func() error {
-			if lag := leader.node.Group(1).log.BytesFrom(leader.node.Group(1).FollowerProgress()[1] + 1); lag > 0 {
-				return fmt.Errorf("%d bytes are missing", lag)
-			}
-			return nil
-		})
+		awaitFollowers()
 		if took := wait(); took > 0 {
 			t.Errorf("the leader waited %s for followers that have everything", took)
 		}
