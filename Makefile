@@ -38,10 +38,14 @@ QUIET  := grep --line-buffered -v '^=== '
 # The seed of the property tests in the gate, and of the comparison with Kafka. `make soak` draws new seeds.
 SEED ?= 1
 
-# `make test` leaves out the tests in tests/slow.txt, the suites for earlier releases and the house
-# rules, and the benchmark's drivers for other systems. With ALL=1, as in `make ci`, it runs them too.
-SLOW     = ^($(shell grep ^Test tests/slow.txt | paste -sd '|' -))$$
-PACKAGES = $(shell $(GO) list ./... | grep -vE '/tests/(charttest|crossing|endurance$(if $(ALL),,|compat|tidy))$$')
+# `make test` runs these packages, and these tests of cmd/stela on real processes. Each package costs
+# a few seconds of compiling and linking. Those that wait longest are first.
+CORE_PACKAGES := ./server/kafka ./replication/... ./server/broker ./log/... ./client \
+	$(addprefix ./server/,meta producers group transaction streams eventstore delivery)
+PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueLife TestReadCommitted TestBackupAndRestoreCommands
+
+# With ALL=1, as in `make ci`, it runs every package, except for three that have targets of their own.
+PACKAGES = $(shell $(GO) list ./... | grep -vE '/tests/(charttest|crossing|endurance)$$')
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
 APART := ^Test(Chart|ChartExample|ChartValues|Crossings|Endurance)$$
@@ -81,21 +85,39 @@ demo: ## build, then run three nodes and the order services, kill a leader and r
 
 # The gate: fixed seeds, saved fuzz inputs, and no assertions on wall-clock time.
 
-# With empty caches, two go commands at once would compile the same packages, so only ALL=1 overlaps them.
 .PHONY: test
-test: build ## run the tests; ALL=1 adds the slowest ones
-	@$(MAKE) --no-print-directory $(if $(ALL),--jobs=2) test-product $(if $(ALL),test-peers) test-examples
+test: build ## run the core packages' tests and a few on real processes; ALL=1 runs those of every package
+ifdef ALL
+	@$(MAKE) --no-print-directory --jobs=2 test-product test-peers test-examples
 	@{ compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb; } >/dev/null || \
 		echo 'SKIPPED: the tests of read models in PostgreSQL need its server: apt-get install postgresql'
+else
+	@$(MAKE) --no-print-directory --jobs=2 test-core test-processes
+	@echo 'make test ALL=1 adds all other packages and commands, the services, the simulation, the examples and the house rules'
+endif
+
+# With -short, rapid runs a fifth of its checks, so 500 gives its usual 100. The tests' heaps are
+# small, so by default the garbage collector would take a quarter of their time.
+SHORT_ENV := GOGC=300 RAPID_SEED=$(SEED) RAPID_CHECKS=500
+
+# These two do without .ci/gotest, whose formatter would have to be downloaded and compiled first.
+.PHONY: test-core test-processes
+test-core:
+	@echo 'testing $(CORE_PACKAGES)'
+	@$(SHORT_ENV) $(GO) test $(TAGS) -short -count=1 -vet=off -p 3 $(CORE_PACKAGES)
+
+# Real processes need no virtual time. Without its tag, the test reuses all that `make build` has compiled.
+test-processes:
+	@echo 'testing ./cmd/stela on real processes: $(PROCESS_TESTS)'
+	@$(SHORT_ENV) STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -short -count=1 -vet=off \
+		-run "^($$(tr ' ' '|' <<<'$(PROCESS_TESTS)'))$$" ./cmd/stela
 
 # Many tests mostly wait for processes, so more packages run at once than a small machine has cores.
 # Those that wait longest start first, or they would run alone at the end.
-# With -short, rapid runs a fifth of its checks, so 500 gives its usual 100. The tests' heaps are
-# small, so by default the garbage collector would take a quarter of their time.
 .PHONY: test-product test-peers test-examples
 test-product:
-	@GOGC=300 RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m $(if $(ALL),,-skip '$(SLOW)') \
-		./cmd/stela ./services/framework ./tests/shop ./server/kafka $(if $(ALL),./tests/compat) ./tests/simtest $(PACKAGES)
+	@$(SHORT_ENV) $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m \
+		./cmd/stela ./services/framework ./tests/shop ./server/kafka ./tests/compat ./tests/simtest $(PACKAGES)
 
 test-peers:
 	@cd bench/peers && $(GOTEST) peers $(TAGS) -short -timeout 10m ./...

@@ -247,7 +247,7 @@ func Workloads() []Config {
 			Name: "recovery", ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, DataBytes: 20e9, Trials: 5, Pairs: 1,
 		},
-		{Name: "counts", ID: "B14", Title: "counts that noise cannot touch; runs in make test", Kind: KindElsewhere},
+		{Name: "counts", ID: "B14", Title: "counts that noise cannot touch; runs in make ci", Kind: KindElsewhere},
 	}
 }
 

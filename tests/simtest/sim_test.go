@@ -101,7 +101,7 @@ func needSynctests(t *testing.T) {
 	if slices.ContainsFunc(info.Settings, tagged) {
 		return
 	}
-	const text = "NOT TESTED: the simulation needs -tags synctests, which `make test` and `make sim` pass"
+	const text = "NOT TESTED: the simulation needs -tags synctests, which `make test ALL=1` and `make sim` pass"
 	if os.Getenv("CI") == "true" {
 		t.Fatal(text)
 	}

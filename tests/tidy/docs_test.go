@@ -2,7 +2,6 @@ package tidy
 
 import (
 	"go/ast"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -166,12 +165,16 @@ func testsByPackage(t *testing.T) map[string][]string {
 	return tests
 }
 
-// A slow test that was renamed would otherwise return to `make test` unnoticed.
-func TestSlowTestsExist(t *testing.T) {
-	names := slices.Concat(slices.Collect(maps.Values(testsByPackage(t)))...)
-	for line := range strings.Lines(read(t, "tests/slow.txt")) {
-		if name := strings.TrimSpace(line); name != "" && name[0] != '#' && !slices.Contains(names, name) {
-			t.Errorf("tests/slow.txt: there is no test %s", name)
+// A test that was renamed or moved would otherwise leave `make test` unnoticed.
+func TestListedTestsExist(t *testing.T) {
+	list := regexp.MustCompile(`(?m)^PROCESS_TESTS := (.+)$`).FindStringSubmatch(read(t, "Makefile"))
+	if list == nil {
+		t.Fatal("the Makefile has no PROCESS_TESTS")
+	}
+	tests := testsByPackage(t)["cmd/stela"]
+	for name := range strings.FieldsSeq(list[1]) {
+		if !slices.Contains(tests, name) {
+			t.Errorf("the Makefile's PROCESS_TESTS: cmd/stela has no test %s", name)
 		}
 	}
 }
