@@ -76,6 +76,10 @@ type Config struct {
 	Console Console
 	// SchemaRegistry, unless nil, lets the console and searches decode records. The program stela sets it.
 	SchemaRegistry *schemas.Config
+	// ParseSchema lets the built-in schema registry accept schemas, and CompileSchema lets the node decode
+	// records with them. The program stela sets both.
+	ParseSchema   schemas.Parser
+	CompileSchema schemas.Compiler
 
 	// BrokerConfigs are settings under Kafka's names, such as num.partitions, message.max.bytes, log.retention.ms.
 	BrokerConfigs map[string]string

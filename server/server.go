@@ -37,6 +37,7 @@ import (
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/registry"
 )
 
 // segmentReserve is the part of a segment that the largest batch leaves free: for headers, and for the commands beside it.
@@ -386,6 +387,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	}
 	s.addCloser("kafka front", s.kafka.Close)
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
+	builtIn := registry.New(registry.Config{Log: registry.OnBroker(s.broker), Parse: s.config.ParseSchema, Logger: s.logger, Metrics: s.registry})
 	decoding := schemas.New(s.config.SchemaRegistry, s.registry)
 	s.addCloser("schema registry", func() error { decoding.Close(); return nil })
 	s.gateway, err = gateway.New(gateway.Config{
@@ -393,7 +395,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
 		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Advertise: s.advertiser(), Extend: s.config.Console.mount(),
 		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
-		Schemas: decoding, RequestTimeout: s.replication.Stretch(gateway.DefaultRequestTimeout),
+		Schemas: decoding, Registry: builtIn, RequestTimeout: s.replication.Stretch(gateway.DefaultRequestTimeout),
 	})
 	if err != nil {
 		return err

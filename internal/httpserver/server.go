@@ -61,6 +61,8 @@ type Config struct {
 	// NoRoute returns the response when no handler serves the path (allowed is empty) or the method. hint is that of
 	// the matching route without a handler, if any.
 	NoRoute func(r *Request, allowed []string, hint string) *Problem
+	// Restate, unless nil, may replace the problem document that is already in the response.
+	Restate func(*Request, *Problem)
 	// Observe is called for every request that was read; route is nil when none matched.
 	Observe func(route *Route, status int, took time.Duration)
 	Metrics Metrics
@@ -172,7 +174,9 @@ func (s *Server) serve(http *fasthttp.RequestCtx) {
 		if !errors.As(err, &p) {
 			p = s.config.ToProblem(r, err)
 		}
-		p.write(&http.Response)
+		if p.write(&http.Response); s.config.Restate != nil {
+			s.config.Restate(r, p)
+		}
 	} else if r.stream != nil {
 		s.detach(r, served)
 	}

@@ -74,6 +74,8 @@ const (
 
 	// CallAppendRecords forwards a batch of an HTTP client to its partition's leader (server/broker).
 	CallAppendRecords uint8 = 26
+	// CallAppendSchemas forwards a conditional batch of the schema registry to its topic's leader (server/broker).
+	CallAppendSchemas uint8 = 98
 	// CallInspectGroups asks a shard's leader for its groups and their offsets (server/admin).
 	CallInspectGroups uint8 = 27
 	// CallSetOffsets asks a group's coordinator to store offsets for an operator (server/admin).

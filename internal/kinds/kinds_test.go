@@ -48,6 +48,7 @@ var released = map[string]int64{
 	"CallTierState":           73,
 	"CallQuorum":              25,
 	"CallAppendRecords":       26,
+	"CallAppendSchemas":       98,
 	"CallInspectGroups":       27,
 	"CallSetOffsets":          28,
 	"CallDeleteGroup":         29,

@@ -76,17 +76,23 @@ func ID(data []byte) (int32, bool) {
 	return id, id > 0
 }
 
-// registryTopic is where registries keep all schemas.
-const registryTopic = "_schemas"
+// Topic is where registries keep all schemas.
+const Topic = "_schemas"
+
+// TopicOf returns the topic whose permissions apply to a subject.
+func TopicOf(subject string) string {
+	topic, _ := splitSubject(subject)
+	return topic
+}
 
 // mayUse is the permission rule: a reader may use a schema if it may read a topic to which the schema
 // belongs. Otherwise a user could learn any schema through the node's login, by writing the schema's id
 // to a topic of their own.
 func mayUse(subjects []string, mayRead func(topic string) bool) bool {
 	for _, subject := range subjects {
-		if topic, _ := splitSubject(subject); mayRead(topic) {
+		if mayRead(TopicOf(subject)) {
 			return true
 		}
 	}
-	return mayRead(registryTopic)
+	return mayRead(Topic)
 }

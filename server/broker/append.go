@@ -31,7 +31,7 @@ func (b *Broker) AppendInternal(ctx context.Context, name string, partition int3
 	if err != nil {
 		return err
 	}
-	_, err = b.appendOnLeader(ctx, p, builder, kinds.CallAppendInternal)
+	_, err = b.appendOnLeader(ctx, p, builder, kinds.CallAppendInternal, record.Anywhere)
 	return err
 }
 
@@ -51,7 +51,7 @@ func (b *Broker) growInternal(ctx context.Context, name string, count int32) (*m
 // That is -1 if the records have no consecutive offsets, because an event store had some of them before.
 // After ErrTimedOut the batch may be stored, and a repetition would store it again.
 func (b *Broker) Append(ctx context.Context, p *Partition, builder *record.Builder) (record.Offset, error) {
-	return b.appendOnLeader(ctx, p, builder, kinds.CallAppendRecords)
+	return b.appendOnLeader(ctx, p, builder, kinds.CallAppendRecords, record.Anywhere)
 }
 
 // MaxAppendBytes returns the largest batch that Append takes, which must fit into a call.
@@ -59,20 +59,25 @@ func (p *Partition) MaxAppendBytes() int {
 	return min(p.MaxBatchBytes(), rpc.MaxBytes-2*binary.MaxVarintLen64)
 }
 
-// appendOnLeader forwards with a call of the given kind if another node leads.
+// appendOnLeader forwards with a call of the given kind if another node leads. Unless end is record.Anywhere, the
+// batch has the condition of a copy: the partition must have no records from that offset on.
 //
 //	request:  partition, timeout, batch
 //	response: first offset (earlier releases send none for CallAppendInternal)
-func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *record.Builder, kind uint8) (first record.Offset, err error) {
+func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *record.Builder, kind uint8, end record.Offset) (first record.Offset, err error) {
 	f := b.config.Pool.Get(builder.Bytes())
 	defer f.Release()
 	if _, err := builder.AppendBatch(f.Bytes()[:0], nil); err != nil {
 		return -1, err
 	}
+	if batch := record.Batch(f.Bytes()); end != record.Anywhere {
+		batch.Stamp(end, -1)
+		batch.MarkCopy()
+	}
 	mayRepeat := kind == kinds.CallAppendInternal
 	err = rpc.CallLeader(ctx, replica{p}, mayRepeat, func(node int32) (err error) {
 		if node == b.config.Node {
-			first, err = b.appendLocal(ctx, p, f)
+			first, err = b.appendLocal(ctx, p, f, kind)
 			return err
 		}
 		slots := b.forwardingSlots(node)
@@ -109,11 +114,12 @@ func (b *Broker) forwardingSlots(node int32) chan struct{} {
 }
 
 // appendLocal appends the batch in f to a partition that this node leads. The caller keeps f.
-func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) (record.Offset, error) {
+func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame, kind uint8) (record.Offset, error) {
 	f.Retain()
 	outcome := make(chan ProduceResult, 1)
 	b.Produce([]ProduceBatch{{
 		Partition: p, Batch: record.Batch(f.Bytes()), Frame: f, Receiver: ReceiverFunc(func(r ProduceResult) { outcome <- r }),
+		ofRegistry: kind == kinds.CallAppendSchemas,
 	}})
 	select {
 	case result := <-outcome:
@@ -126,15 +132,15 @@ func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) 
 	}
 }
 
-// appendHandler returns the handler of forwarded batches, either for internal topics or for all others.
-func (b *Broker) appendHandler(internal bool) rpc.Handler {
+// appendHandler returns the handler of batches that are forwarded with a call of one kind.
+func (b *Broker) appendHandler(kind uint8) rpc.Handler {
 	return func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
 		id, wait := record.Partition(r.Int()), r.Timeout()
 		if r.Invalid || record.CheckBatch(r.Buf) != nil {
 			return fmt.Errorf("malformed append request: %w", apierr.ErrInvalidRequest)
 		}
 		p, err := b.lookupPartition(id)
-		if err == nil && meta.IsInternal(p.topic.Name) != internal {
+		if err == nil && meta.IsInternal(p.topic.Name) != (kind == kinds.CallAppendInternal) {
 			err = fmt.Errorf("topic %q does not take this kind of append: %w", p.topic.Name, apierr.ErrInvalidRequest)
 		}
 		if err != nil {
@@ -145,7 +151,7 @@ func (b *Broker) appendHandler(internal bool) rpc.Handler {
 		f := b.config.Pool.Get(len(r.Buf))
 		defer f.Release()
 		copy(f.Bytes(), r.Buf)
-		first, err := b.appendLocal(ctx, p, f)
+		first, err := b.appendLocal(ctx, p, f, kind)
 		w.Int(int64(first))
 		return err
 	}

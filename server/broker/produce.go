@@ -77,6 +77,9 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, openin
 	if err := batch.checkClosed(opening); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}
 	}
+	if err := batch.checkWriter(); err != nil {
+		return sequencerItem{}, &apierr.Rejection{Err: err}
+	}
 	p := batch.Partition
 	if p.state.dropped.Load() {
 		return sequencerItem{}, &apierr.Rejection{Err: apierr.ErrUnknownTopicOrPartition}

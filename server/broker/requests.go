@@ -39,6 +39,8 @@ type ProduceBatch struct {
 
 	atomic   *streams.Atomic // set for an append to several streams
 	commands []byte          // are replicated with the batch, if it is accepted
+
+	ofRegistry bool // the built-in schema registry has written it
 }
 
 // A ProduceReceiver takes the result of a ProduceBatch. A front that has a struct for each result implements it there,

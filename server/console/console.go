@@ -35,6 +35,9 @@ const backupRoute = "/v1/backup"
 // tierRoute is left out because it downloads the whole tier.
 const tierRoute = "/v1/tier/verification"
 
+// registryRoutes starts the paths of the schema registry, which the pages only read.
+const registryRoutes = "/schema-registry/"
+
 //go:embed assets
 var assets embed.FS
 
@@ -54,7 +57,8 @@ func (c *Console) Mount(server *httpserver.Server, registered *metrics.Gateway) 
 		server.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: own})
 	}
 	for _, route := range server.Routes() {
-		if route.Handler == nil || !strings.HasPrefix(route.Path, "/v1/") || route.Path == backupRoute || route.Path == tierRoute {
+		isOffered := strings.HasPrefix(route.Path, "/v1/") || strings.HasPrefix(route.Path, registryRoutes) && route.Method == http.MethodGet
+		if route.Handler == nil || !isOffered || route.Path == backupRoute || route.Path == tierRoute {
 			continue
 		}
 		if route.Path == selfRoute {

@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/registry"
 )
 
 // DefaultRequestTimeout outlasts an election with the default heartbeat timeout.
@@ -53,6 +54,8 @@ type Config struct {
 	Schemas *schemas.Registry
 	// Advertise changes the address that Kafka clients are told. It is nil unless this is a development node.
 	Advertise func(host string, port int32)
+	// Registry is the built-in schema registry. Without it, the server has no routes for one.
+	Registry *registry.Registry
 	// Extend, if not nil, is called with the HTTP server once it has the routes of the API. Its own
 	// routes get their metrics from the second argument.
 	Extend func(*httpserver.Server, *metrics.Gateway)
@@ -216,6 +219,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		ToProblem:           s.toResponse,
 		Reject:              s.reject,
 		NoRoute:             noRoute,
+		Restate:             restateForRegistry,
 		Observe:             s.observe,
 		Metrics: httpserver.Metrics{
 			ConnectionsOpened:   registry.Counter("stela_http_connections_opened_total", "HTTP connections accepted."),
@@ -229,6 +233,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		Address: config.Address, Allowed: config.AllowedHosts, LoginRequired: config.Access != nil && config.Access.Required,
 	})
 	s.addRoutes()
+	s.addRegistryRoutes()
 	if config.Extend != nil {
 		config.Extend(s.http, s.counted)
 	}

@@ -225,6 +225,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		if err := m.view.checkLeaderRacks(t, configs); err != nil {
 			return nil, err
 		}
+		if err := m.view.checkSchemaRegistry(t, configs); err != nil {
+			return nil, err
+		}
 	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
 	marks := m.view.marksOf(configs, t.marks, setsMinInsync || configs[KeyMinInsyncReplicas] != t.configs[KeyMinInsyncReplicas])
@@ -258,6 +261,11 @@ func (m *StateMachine) alterTopic(t *alterTarget, asked map[string]string, check
 	if err := m.view.checkKeepsDeadLetters(t.topic, configs); err != nil {
 		return nil, err
 	}
+	if m.view.IsRegistryTopic(t.topic.Name) {
+		if err := m.view.checkHoldsSchemas(len(t.topic.Partitions), configs); err != nil {
+			return nil, err
+		}
+	}
 	return m.alterEventStore(t, configs, check)
 }
 
@@ -285,6 +293,8 @@ func RequiredFeature(name string, value *string) Feature {
 		return InheritedConfigs
 	case KeyLeaderRacks:
 		return LeaderRacks
+	case KeySchemaRegistry:
+		return SchemaRegistry
 	case KeyCopyErasable:
 		return SelectiveCopies
 	case KeyRemoteStorage:

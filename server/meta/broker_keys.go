@@ -47,6 +47,7 @@ const (
 	KeyProducerExpirationMs    = "producer.id.expiration.ms"
 	KeyReplicaSelector         = "replica.selector.class"
 	KeyRetentionPaused         = "log.retention.paused"
+	KeySchemaRegistry          = "schema.registry.enable"
 	KeySuperUsers              = "super.users"
 	KeyTransactionMaxTimeoutMs = "transaction.max.timeout.ms"
 	KeyTransactionalIDExpiryMs = "transactional.id.expiration.ms"
@@ -235,6 +236,10 @@ func brokerKeys() []ConfigKey {
 			Documentation: "The https:// or file:// URL of the OpenID provider's keys (JWKS). Setting it enables OAUTHBEARER logins.",
 		},
 		{Name: KeyOAuthSubjectClaim, Type: TypeString, Default: "sub", Documentation: "The token claim that contains the user name."},
+		{
+			Name: KeySchemaRegistry, Type: TypeBoolean, Default: "false", Dynamic: true,
+			Documentation: "Whether the nodes serve a schema registry at /schema-registry, which then is the only writer of the topic _schemas. Set it for the whole cluster, or start all nodes with it.",
+		},
 		{
 			Name: KeyPrincipalMappingRules, Type: TypeString, Null: true,
 			Documentation: "The rules that map a client certificate's subject to a user name: RULE:pattern/replacement/, or DEFAULT for the whole subject. Without rules, the user is the subject's common name.",

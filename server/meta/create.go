@@ -75,6 +75,9 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	if other := m.view.collidingTopic(r.Name); other != "" {
 		return nil, fmt.Errorf("topic %q collides with topic %q: names may not differ in '.' and '_' alone: %w", r.Name, other, ErrInvalidTopic)
 	}
+	if m.view.IsRegistryTopic(r.Name) {
+		r = WithRegistryDefaults(*r)
+	}
 	count, err := m.partitionCount(r)
 	if err != nil {
 		return nil, err
@@ -89,6 +92,11 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	effective := effectiveConfigs(configs)
 	if err := checkTags(r, effective); err != nil {
 		return nil, err
+	}
+	if m.view.IsRegistryTopic(r.Name) {
+		if err := m.view.checkHoldsSchemas(count, effective); err != nil {
+			return nil, err
+		}
 	}
 	if hasTags(effective) {
 		count = 1

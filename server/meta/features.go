@@ -80,6 +80,8 @@ const (
 	InheritedConfigs Feature = 9
 	// Kafka42Versions lets nodes advertise the versions of ListOffsets and WriteTxnMarkers that Kafka 4.0 to 4.2 added.
 	Kafka42Versions Feature = 9
+	// SchemaRegistry allows the built-in schema registry. Earlier releases would let others write to its topic.
+	SchemaRegistry Feature = 9
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -33,6 +33,8 @@ func (m *StateMachine) deleteTopics(r *DeleteTopics) ([][]byte, Response, error)
 			response.Err = fmt.Errorf("topic %q is in the request more than once: %w", topic.Name, ErrInvalidRequest)
 		case r.OnlyClosed && !isClosed(topic.Configs):
 			response.Err = fmt.Errorf("topic %q has been opened, so it may have records that its source lacks: %w", topic.Name, ErrPolicyViolation)
+		case m.view.IsRegistryTopic(topic.Name) && !isClosed(topic.Configs): // A copy has nothing that its source lacks.
+			response.Err = errRegistryTopic
 		case !allowed:
 			response.Err = fmt.Errorf("topic %q: %s is false: %w", topic.Name, KeyDeleteTopicEnable, ErrDeletionDisabled)
 		default:
@@ -92,6 +94,8 @@ func (m *StateMachine) addPartitions(r *AddPartitions) ([]byte, error) {
 		return nil, fmt.Errorf("topic %q already has %d partitions: %w", r.Name, has, ErrInvalidPartitions)
 	case added < 0:
 		return nil, fmt.Errorf("topic %q has %d partitions, %d would not be more: %w", r.Name, has, wants, ErrInvalidPartitions)
+	case m.view.IsRegistryTopic(r.Name):
+		return nil, errRegistryTopic
 	case topic.Options.EventStore:
 		return nil, fmt.Errorf("topic %q is an event store: its streams are found by key, so its partitions stay %d: %w", r.Name, has, ErrPolicyViolation)
 	}

@@ -51,6 +51,7 @@ var layers = map[string][]string{
 	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/delivery", "server/layout", "server/meta", "server/producers", "server/recovery", "server/subscription", "server/tier"},
 	"server/copies":       {"log/record", "server/streams"},
 	"server/console":      {},
+	"server/registry":     {"log/record", "server/access", "server/apierr", "server/broker", "server/meta", "server/subscription"},
 	"server/delivery":     {"log/record", "server/meta", "server/rows"},
 	"server/queue":        {"log/record", "server/access", "server/apierr", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
 	"server/erasure": {
@@ -77,12 +78,13 @@ var layers = map[string][]string{
 	"server/gateway": {
 		"log/record", "server/apierr", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
 		"server/erasure", "server/streams", "server/subscription", "server/tags", "server/admin", "server/browse", "server/delivery", "server/queue",
-		"server/backup", "server/copies", "server/membership", "server/tier",
+		"server/backup", "server/copies", "server/membership", "server/registry", "server/tier",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/apierr", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway", "server/recovery",
 		"server/admin", "server/console", "server/queue", "server/backup", "server/membership", "server/browse", "server/subscription", "server/tier",
+		"server/registry",
 	},
 	"client":              {},
 	"services":            {"client", "services/framework/internal/cli", "services/framework/internal/survey"},

@@ -1,0 +1,28 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/schemas"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// AppendSchemas is Append for the built-in schema registry. It fails with ErrVersionConflict, and stores
+// nothing, if the partition has records from the offset end on.
+func (b *Broker) AppendSchemas(ctx context.Context, p *Partition, builder *record.Builder, end record.Offset) error {
+	_, err := b.appendOnLeader(ctx, p, builder, kinds.CallAppendSchemas, end)
+	return err
+}
+
+// checkWriter keeps producers out of the registry's topic. A link may still fill it while it is closed.
+func (batch *ProduceBatch) checkWriter() error {
+	p := batch.Partition
+	if batch.ofRegistry || batch.Placement != nil || p.topic.Name != schemas.Topic || !p.state.shard.broker.View().HasSchemaRegistry() {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", meta.WhyRegistryTopic, apierr.ErrPolicyViolation)
+}

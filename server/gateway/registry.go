@@ -1,0 +1,120 @@
+package gateway
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/registry"
+)
+
+const (
+	// codeMember has the registry's code in a problem.
+	codeMember = "error_code"
+	// freeRegistryBytes is the size up to which a response takes nothing from responseMemory.
+	freeRegistryBytes = 64 << 10
+)
+
+// addRegistryRoutes adds the routes of the schema registry, which checks its own permissions. Clients
+// spell some paths with a final slash.
+func (s *Server) addRegistryRoutes() {
+	if s.config.Registry == nil {
+		return
+	}
+	counted := s.counted.Route("schema_registry")
+	for _, route := range registry.Routes() {
+		handler := s.forThisCluster(s.guard(anyUser, afterBody(s.throttle(access.RequestPercentage, func(r *httpserver.Request) error {
+			return s.serveRegistry(&route, r)
+		}))))
+		for _, end := range []string{"", "/"} {
+			s.http.Handle(httpserver.Route{Method: route.Method, Path: registry.Path + route.Path + end, Handler: handler, Metrics: counted})
+		}
+	}
+}
+
+func (s *Server) serveRegistry(route *registry.Route, r *httpserver.Request) error {
+	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	body, err := bodyOf(r)
+	if err != nil {
+		return err
+	}
+	response, err := s.config.Registry.Serve(route, &registry.Request{
+		Context: r.Context, Variable: r.Variable, Query: query, Body: body, Caller: registryCaller{s, r},
+	})
+	if err != nil {
+		return registryProblem(err)
+	}
+	size := int64(min(len(response), s.config.MaxBytesInFlight))
+	if size <= freeRegistryBytes {
+		r.Bytes(fasthttp.StatusOK, registry.ContentType, response)
+		return nil
+	}
+	if err := s.awaitMemory(r, size); err != nil {
+		return err
+	}
+	r.HTTP.SetContentType(registry.ContentType)
+	httpserver.SetBody(&r.HTTP.Response, response, func() { s.responseMemory.Release(size) })
+	return nil
+}
+
+// registryProblem turns an error of the registry into a problem, which is what the console's pages get.
+func registryProblem(err error) error {
+	e, ok := errors.AsType[*registry.Error](err)
+	if !ok {
+		return err
+	}
+	p := newProblem(e.Status, "schema-registry", "the schema registry cannot serve the request", "%s", e.Message)
+	p.Members = []httpserver.Member{{Name: codeMember, Value: []byte(strconv.Itoa(e.Code))}}
+	if e.Status == fasthttp.StatusServiceUnavailable {
+		p.RetryAfter = 1
+	}
+	return p
+}
+
+// restateForRegistry gives all errors below the registry's path the form that its clients parse, also those of
+// logins and of unknown routes.
+func restateForRegistry(r *httpserver.Request, p *problem) {
+	if path := r.Path(); path != registry.Path && !strings.HasPrefix(path, registry.Path+"/") {
+		return
+	}
+	e := registry.Error{Code: registry.CodeOf(p.Status), Message: cmp.Or(p.Detail, p.Title)}
+	if len(p.Members) > 0 && p.Members[0].Name == codeMember {
+		e.Code, _ = strconv.Atoi(string(p.Members[0].Value))
+	} else if p.Status == fasthttp.StatusNotFound {
+		e.Message = "the schema registry has no such route"
+	}
+	body, _ := json.Marshal(e) // It has only a number and a string.
+	r.Bytes(p.Status, registry.ContentType, body)
+}
+
+// A registryCaller implements registry.Caller for a request that went through guard.
+type registryCaller struct {
+	server  *Server
+	request *httpserver.Request
+}
+
+func (c registryCaller) Allows(o access.Operation, resource access.Resource) bool {
+	return c.server.allows(c.request, o, resource)
+}
+
+func (c registryCaller) Check(o access.Operation, resource access.Resource) error {
+	return c.server.checkClient(c.request, o, resource)
+}
+
+func (c registryCaller) Changed(o access.Operation, resource access.Resource, details map[string]any, err error) {
+	if e, ok := errors.AsType[*registry.Error](err); ok && e.Status == fasthttp.StatusGatewayTimeout {
+		err = apierr.ErrTimedOut
+	}
+	c.server.recordChange(c.request, o, resource, details, registryProblem(err))
+}

@@ -1,0 +1,149 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/stela-db/stela/internal/schemas"
+)
+
+const formatProtobuf = "PROTOBUF"
+
+var formats = []string{formatAvro, "JSON", formatProtobuf}
+
+// These bound a schema together with all that it refers to. A node's decoder has the same limits.
+const (
+	maxReferences  = 100
+	maxSourceBytes = 2 << 20
+)
+
+// A resolver collects the texts that a schema needs.
+type resolver struct {
+	state   *state
+	sources []schemas.Source
+	seen    map[reference]int // indexes in sources; -1 while the references of that source are collected
+	bytes   int
+}
+
+// add appends a schema to the sources, after its references.
+func (v *resolver) add(self reference, c *content) error {
+	if v.bytes += len(c.Text); v.bytes > maxSourceBytes {
+		return errorf(codeTooLarge, "the schema and its references have more than %d MiB", maxSourceBytes>>20)
+	}
+	source := schemas.Source{Name: self.Name, Text: c.Text, Version: int(self.Version)}
+	for _, to := range c.References {
+		if _, ok := v.seen[to]; !ok {
+			if v.seen[to] = -1; len(v.seen) > maxReferences {
+				return errorf(codeTooLarge, "the schema has more than %d references, including indirect ones", maxReferences)
+			}
+			target := find(v.state.versions(to.Subject), to.Version)
+			if target == nil {
+				return missingReference(to)
+			}
+			if err := v.add(to, &target.content); err != nil {
+				return err
+			}
+			v.seen[to] = len(v.sources) - 1
+		}
+		if i := v.seen[to]; i >= 0 {
+			source.References = append(source.References, i)
+		}
+	}
+	v.sources = append(v.sources, source)
+	return nil
+}
+
+func missingReference(to reference) error {
+	return errorf(codeInvalidSchema, "reference %.200q: version %d of subject %.200q not found; register it first", to.Name, to.Version, to.Subject)
+}
+
+// parse validates a schema. The result is not kept, because it is many times larger than the text.
+func (r *Registry) parse(ctx context.Context, s *state, c *content) (schemas.Schema, error) {
+	if r.config.Parse == nil {
+		return nil, errorf(http.StatusNotImplemented, "this node is embedded in a program that cannot parse schemas; use a node of the program stela")
+	}
+	v := resolver{state: s, seen: map[reference]int{}}
+	if err := v.add(reference{Name: "schema"}, c); err != nil {
+		return nil, err
+	}
+	if err := acquire(ctx, r.parsing); err != nil {
+		return nil, err
+	}
+	defer func() { <-r.parsing }()
+	parsed, err := r.config.Parse(c.format(), v.sources)
+	switch {
+	case errors.Is(err, schemas.ErrTooLarge):
+		return nil, errorf(codeTooLarge, "%v", err)
+	case err != nil:
+		return nil, errorf(codeInvalidSchema, "invalid schema: %v", err)
+	}
+	return parsed, nil
+}
+
+// isSchemaFault reports whether an error of parse is due to the schema, and not to this node.
+func isSchemaFault(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Status == http.StatusUnprocessableEntity
+}
+
+// A candidate is the schema of a request. It is parsed only when its text does not decide.
+type candidate struct {
+	content
+	registry *Registry
+	state    *state
+	parsed   schemas.Schema
+}
+
+// parse also replaces a serialized descriptor with the text to store.
+func (c *candidate) parse(ctx context.Context) (err error) {
+	if c.parsed == nil {
+		if c.parsed, err = c.registry.parse(ctx, c.state, &c.content); err != nil {
+			return err
+		}
+		c.Text = c.parsed.Text()
+	}
+	return nil
+}
+
+// among returns the newest of some versions that has the candidate's schema in any spelling, or nil.
+func (c *candidate) among(ctx context.Context, versions []*version) (*version, error) {
+	versions = filter(versions, func(v *version) bool { return v.Type == c.Type && slices.Equal(v.References, c.References) })
+	if v := last(filter(versions, func(v *version) bool { return v.Text == c.Text })); v != nil {
+		return v, nil
+	}
+	if err := c.parse(ctx); err != nil {
+		return nil, err
+	}
+	wanted := c.parsed.Fingerprint()
+	for _, v := range slices.Backward(versions) {
+		if v.fingerprint.Load() == nil {
+			parsed, err := c.registry.parse(ctx, c.state, &v.content)
+			if isSchemaFault(err) {
+				continue // Another registry has accepted it.
+			} else if err != nil {
+				return nil, err
+			}
+			v.fingerprint.Store(new(parsed.Fingerprint()))
+		}
+		if *v.fingerprint.Load() == wanted {
+			return v, nil
+		}
+	}
+	return nil, nil
+}
+
+// fits reports whether a version has the metadata and the rules that the candidate names. Serializers name none,
+// and must still find the versions that have some.
+func (c *candidate) fits(v *version) bool {
+	return (c.Metadata == nil || sameJSON(c.Metadata, v.Metadata)) && (c.RuleSet == nil || sameJSON(c.RuleSet, v.RuleSet))
+}
+
+// hasAnnotationsOf is like fits, but takes the absence of metadata and rules literally.
+func (c *candidate) hasAnnotationsOf(v *version) bool {
+	return sameJSON(c.Metadata, v.Metadata) && sameJSON(c.RuleSet, v.RuleSet)
+}
+
+func sameJSON(a, b any) bool { return bytes.Equal(encodeJSON(a), encodeJSON(b)) }

@@ -1,0 +1,224 @@
+package registry
+
+import (
+	"context"
+	"crypto/md5"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/server/access"
+)
+
+// A submission is the body of a request with a schema. ID and Version count only if they are positive.
+type submission struct {
+	content
+	ID      int32 `json:"id"`
+	Version int32 `json:"version"`
+}
+
+// submission returns the request's schema, if the caller may read what it refers to.
+func (q *Request) submission() (*submission, error) {
+	var body submission
+	if err := q.decode(&body); err != nil {
+		return nil, err
+	}
+	switch body.Type = strings.ToUpper(body.Type); {
+	case !slices.Contains(formats, body.format()):
+		return nil, errorf(codeInvalidSchema, "unknown schemaType %.40q; use one of %s", body.Type, strings.Join(formats, ", "))
+	case strings.TrimSpace(body.Text) == "":
+		return nil, errorf(codeInvalidSchema, "the schema is empty; send its text as a string in the field \"schema\"")
+	case len(body.References) > maxReferences:
+		return nil, errorf(codeTooLarge, "the schema has more than %d references", maxReferences)
+	case body.Type == formatAvro:
+		body.Type = ""
+	}
+	for _, to := range body.References {
+		if err := q.requireRead(to.Subject); err != nil {
+			return nil, err
+		}
+	}
+	return &body, nil
+}
+
+// candidate returns a submission with numbers for the references that name the latest version.
+func (r *Registry) candidate(s *state, body *submission) *candidate {
+	c := &candidate{content: body.content, registry: r, state: s}
+	c.References = slices.Clone(c.References)
+	for i, to := range c.References {
+		if v := last(live(s.versions(to.Subject))); to.Version == latest && v != nil {
+			c.References[i].Version = v.number
+		}
+	}
+	return c
+}
+
+func (r *Registry) lookUp(q *Request) (any, error) {
+	s, err := r.currentOfSubject(q)
+	if err != nil {
+		return nil, err
+	}
+	body, err := q.submission()
+	if err != nil {
+		return nil, err
+	}
+	versions, err := q.versionsOf(s)
+	if err != nil {
+		return nil, err
+	}
+	c := r.candidate(s, body)
+	v, err := c.among(q.Context, filter(versions, c.fits))
+	if err != nil {
+		return nil, err
+	}
+	if v == nil {
+		return nil, errorf(codeNoSchema, "schema not found in subject %.200q", q.subject())
+	}
+	return r.present(q, s, v)
+}
+
+// registered is the response to a registration.
+type registered struct {
+	ID      int32  `json:"id"`
+	GUID    string `json:"guid"`
+	Version int32  `json:"version"`
+}
+
+func (r *Registry) register(q *Request) (any, error) {
+	subject, needed := q.subject(), onSubject(access.Write, q.subject())
+	if err := q.require(needed); err != nil {
+		return nil, err
+	}
+	if err := checkSubject(subject); err != nil {
+		return nil, err
+	}
+	body, err := q.submission()
+	if err != nil {
+		return nil, err
+	}
+	return r.write(q, needed, func(s *state) (decision, error) {
+		c := r.candidate(s, body)
+		// Serializers register their schemas at every start, which must also work while nothing may change.
+		v, err := c.among(q.Context, filter(live(s.versions(subject)), func(v *version) bool {
+			return c.fits(v) && (body.ID <= 0 || v.id == body.ID) && (body.Version <= 0 || v.number == body.Version)
+		}))
+		var records []Record
+		if v == nil && err == nil {
+			v, records, err = r.newVersion(q, c, body)
+		}
+		if err != nil {
+			return decision{}, err
+		}
+		return decision{
+			result: registered{v.id, v.guid.String(), v.number}, records: records,
+			details: map[string]any{"subject": subject, "version": v.number, "id": v.id},
+		}, nil
+	})
+}
+
+// newVersion returns a new version of the path's subject with the parsed candidate, and the records that add it.
+func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*version, []Record, error) {
+	s, v := c.state, &version{subject: q.subject(), number: 1}
+	mode, err := r.checkWritable(s, v.subject)
+	if err != nil {
+		return nil, nil, err
+	}
+	if newest := last(s.versions(v.subject)); newest != nil && body.Version <= 0 && newest.number == math.MaxInt32 {
+		return nil, nil, errorf(codeInvalidVersion, "%s is the highest possible one; use another subject", newest)
+	} else if newest != nil {
+		v.number = newest.number + 1
+	}
+	for _, to := range c.References {
+		if target := find(s.versions(to.Subject), to.Version); to.Version == latest || target == nil || target.deleted && mode != modeImport {
+			return nil, nil, missingReference(to)
+		}
+	}
+	var records []Record
+	switch {
+	case mode == modeImport:
+		if body.Version > 0 {
+			v.number = body.Version
+		}
+		v.schema, err = c.imported(q, v, body.ID)
+	case body.ID > 0:
+		err = errorf(codeForbidden, "only a subject in mode IMPORT takes an id; leave it out, or change the mode")
+	case body.Version > 0 && body.Version != v.number:
+		err = errorf(codeInvalidVersion, "the next version of subject %.200q is %d, not %d", v.subject, v.number, body.Version)
+	default:
+		v.schema, records, err = r.evolved(q.Context, c, v.subject)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return v, append(records, v.record()), nil
+}
+
+// evolved returns the schema for a subject's next version, and the records that its id needs.
+func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*schema, []Record, error) {
+	s, level := c.state, c.state.level(subject)
+	earlier := live(s.versions(subject))
+	reasons, err := c.incompatibilities(ctx, level, earlier)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(reasons) > 0 {
+		return nil, nil, errorf(codeIncompatible, "the schema is incompatible with an earlier schema of subject %.200q at level %s: %s", subject, level, strings.Join(reasons, "; "))
+	}
+	// As in Confluent's registry, a producer's new schema must not end rules such as those for encryption.
+	if previous := last(earlier); previous != nil {
+		if c.Metadata == nil {
+			c.Metadata = previous.Metadata
+		}
+		if c.RuleSet == nil {
+			c.RuleSet = previous.RuleSet
+		}
+	}
+	same, err := c.among(ctx, filter(slices.Concat(s.withWordsOf(c.Text), s.versions(subject)), c.hasAnnotationsOf))
+	if err != nil {
+		return nil, nil, err
+	}
+	if same != nil && last(s.uses(same.id)) != nil && last(s.uses(same.id)).schema == same.schema {
+		return same.schema, nil, nil
+	}
+	id, records, err := s.nextID(r.config.Log.Lineage())
+	return c.asSchema(id), records, err
+}
+
+// imported returns the schema for a version that keeps the id that it had in another registry.
+func (c *candidate) imported(q *Request, v *version, id int32) (*schema, error) {
+	if err := q.require(administration); err != nil {
+		return nil, err
+	}
+	if id <= 0 {
+		return nil, errorf(codeForbidden, "subject %.200q is in mode IMPORT; send the schema's id, or change the mode", v.subject)
+	}
+	if taken := find(c.state.versions(v.subject), v.number); taken != nil && taken.id != id {
+		return nil, errorf(codeForbidden, "%s already has id %d", taken, taken.id)
+	}
+	other := errorf(codeOtherID, "id %d names another schema, and ids are never used again", id)
+	holder := last(c.state.uses(id))
+	if holder == nil {
+		if c.state.wasOther(id, &c.content) {
+			return nil, other
+		}
+		return c.asSchema(id), nil
+	}
+	same, err := c.among(q.Context, filter([]*version{holder}, c.hasAnnotationsOf))
+	switch {
+	case err != nil:
+		return nil, err
+	case same == nil:
+		return nil, other
+	}
+	return same.schema, nil
+}
+
+// asSchema gives the candidate a guid that no other content has. The digest does not cover the format, and a
+// text such as {"type": "string"} is valid in two.
+func (c *candidate) asSchema(id int32) *schema {
+	s := &schema{content: c.content, id: id, guid: c.digest()}
+	for slices.ContainsFunc(c.state.withGUID(s.guid), func(v *version) bool { return !sameJSON(v.content, c.content) }) {
+		s.guid = md5.Sum(s.guid[:])
+	}
+	return s
+}
