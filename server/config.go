@@ -74,7 +74,7 @@ type Config struct {
 	AllowedHosts []string
 	// Console is what the web console at /console offers. Default: ConsoleOn.
 	Console Console
-	// SchemaRegistry, unless nil, lets the console and searches decode records. The program stela sets it.
+	// SchemaRegistry, unless nil, is an external registry with which the console and searches decode records.
 	SchemaRegistry *schemas.Config
 	// ParseSchema lets the built-in schema registry accept schemas, and CompileSchema lets the node decode
 	// records with them. The program stela sets both.

@@ -388,7 +388,11 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	s.addCloser("kafka front", s.kafka.Close)
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
 	builtIn := registry.New(registry.Config{Log: registry.OnBroker(s.broker), Parse: s.config.ParseSchema, Logger: s.logger, Metrics: s.registry})
-	decoding := schemas.New(s.config.SchemaRegistry, s.registry)
+	source := s.config.SchemaRegistry
+	if source == nil && s.config.CompileSchema != nil {
+		source = builtIn.Decoding(s.config.CompileSchema, func() bool { return s.broker.View().HasSchemaRegistry() })
+	}
+	decoding := schemas.New(source, s.registry)
 	s.addCloser("schema registry", func() error { decoding.Close(); return nil })
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,

@@ -28,6 +28,7 @@ var (
 
 // A schema is the result of a lookup. It never changes.
 type schema struct {
+	id       int32
 	format   string
 	subjects []string
 	decode   Decoder
@@ -63,11 +64,11 @@ func (d *download) fetch(q query) (*schema, error) {
 		return nil, err
 	}
 	d.bytes, d.seen = root.bytes, map[reference]int{}
-	s := &schema{format: cmp.Or(root.SchemaType, "AVRO"), subjects: root.subjects}
+	s := &schema{id: root.id, format: cmp.Or(root.SchemaType, "AVRO"), subjects: root.subjects}
 	if s.format == "JSON" {
 		root.References = nil // JSON describes itself.
 	}
-	if s.invalid = d.add(ctx, reference{Name: fmt.Sprint("schema-", q.id), Subject: root.context}, root.schemaResponse); errors.Is(s.invalid, errUnavailable) {
+	if s.invalid = d.add(ctx, reference{Name: fmt.Sprint("schema-", root.id), Subject: root.context}, root.schemaResponse); errors.Is(s.invalid, errUnavailable) {
 		return nil, s.invalid
 	}
 	if s.bytes = d.bytes; s.invalid == nil {

@@ -23,6 +23,7 @@ var errAmbiguous = errors.New("the schema registry has several contexts that may
 // A candidate is the schema that has an id in one context.
 type candidate struct {
 	schemaResponse
+	id       int32
 	context  string // such as :.depot:
 	subjects []string
 	bytes    int // of the responses
@@ -30,6 +31,9 @@ type candidate struct {
 
 // choose returns the schema that an id stands for in a place.
 func (d *download) choose(ctx context.Context, q query) (*candidate, error) {
+	if q.id == 0 {
+		return d.askByGUID(ctx, q)
+	}
 	// Like Confluent's deserializers, this names the subject. The registry then looks for it in all
 	// contexts, and prefers the default one.
 	first, err := d.ask(ctx, q.id, q.subject())
@@ -74,7 +78,7 @@ func (d *download) ask(ctx context.Context, id int32, scope string) (*candidate,
 	if scope != "" {
 		schemaPath, versionsPath = schemaPath+"?subject="+url.QueryEscape(scope), versionsPath+"&subject="+url.QueryEscape(scope)
 	}
-	c := &candidate{}
+	c := &candidate{id: id}
 	d.bytes = 0
 	if err := d.get(ctx, schemaPath, &c.schemaResponse); err != nil {
 		return nil, err

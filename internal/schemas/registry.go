@@ -45,19 +45,22 @@ var (
 	errGuessed = errors.New("this topic has many ids that are not of its schemas, so the bytes probably name none")
 )
 
-// Config describes a schema registry. Only Authorization is optional.
+// Config describes a schema registry. Only Authorization and IsOn are optional.
 type Config struct {
 	URL       string
 	Transport http.RoundTripper
 	// Authorization returns the header of that name for each request.
 	Authorization func() (string, error)
 	Compile       Compiler
+	// IsOn reports whether the registry exists at the moment.
+	IsOn func() bool
 }
 
 // A query is an id and the place of the data that names it. Without a place, it is for the default context.
 type query struct {
 	id int32
 	place
+	guid [guidBytes]byte // replaces both other fields
 }
 
 // A doubt says why a lookup is a guess. Each has its own count, so that a topic's earlier plain keys leave

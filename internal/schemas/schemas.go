@@ -1,5 +1,5 @@
 // Package schemas decodes keys and values in Confluent's wire format to JSON: a zero byte, the id of a
-// schema in a registry, and the data.
+// schema in a registry, and the data. A header may name the schema instead.
 //
 // A Registry fetches schemas in the background and caches them. A Session decodes for one reader. It
 // applies the permission rule, and waits for the registry only in Await, so that a caller can decode
@@ -30,7 +30,7 @@ type Decoder func(data []byte) (text []byte, work int, err error)
 
 // Decoded is the result for one key or value. It has either Text or Error.
 type Decoded struct {
-	SchemaID int32
+	SchemaID int32 // 0 if a header has a guid that is not found
 	Format   string
 	Text     string // JSON
 	Error    string
@@ -42,6 +42,9 @@ type Part struct {
 	IsKey bool
 	Data  []byte
 	Value []byte // the record's value, whose schema tells from which topic a key was copied
+
+	hasHeader bool // A header names the schema, so the first bytes of the data are no id.
+	header    []byte
 }
 
 const maxTopicBytes = 249
@@ -55,7 +58,7 @@ func (p *Part) ApplyHeader(name, value []byte) {
 		}
 	case "__key_schema_id", "__value_schema_id":
 		if p.IsKey == (string(name) == "__key_schema_id") {
-			p.Data = nil // The header names the schema, so the first bytes of the data are no id.
+			p.hasHeader, p.header = true, value
 		}
 	}
 }

@@ -26,7 +26,7 @@ type Session struct {
 // Session returns a session for a reader with the given permissions. A reader who has logged in to the
 // registry itself passes nil.
 func (r *Registry) Session(mayRead func(topic string) bool) *Session {
-	if r == nil {
+	if r == nil || r.config.IsOn != nil && !r.config.IsOn() {
 		return nil
 	}
 	return &Session{registry: r, mayRead: mayRead, allowed: map[*schema]bool{}, pending: map[query]<-chan struct{}{}}
@@ -35,12 +35,12 @@ func (r *Registry) Session(mayRead func(topic string) bool) *Session {
 // Decode decodes a key or value, and returns nil if that names no schema. It never waits for the
 // registry: if the schema has to be fetched, the result is an error and Pending becomes true.
 func (s *Session) Decode(p Part) *Decoded {
-	id, ok := ID(p.Data)
+	q, rest, ok := p.name()
 	if !ok || s == nil {
 		return nil
 	}
-	d := &Decoded{SchemaID: id}
-	err := s.decode(d, p)
+	d := &Decoded{SchemaID: q.id}
+	err := s.decode(d, q, p, rest)
 	if errors.Is(err, errPlain) {
 		return nil
 	}
@@ -51,23 +51,25 @@ func (s *Session) Decode(p Part) *Decoded {
 	if !errors.Is(err, errPending) {
 		s.registry.undecoded.Add(1)
 	}
-	d.Error = fmt.Sprintf("schema %d: %.300s", id, err)
+	d.Error = fmt.Sprintf("schema %s: %.300s", q.label(), err)
 	s.work += len(d.Error)
 	return d
 }
 
 // find returns the schema of a key or value, or errPlain for a number or UUID that starts like an id.
 func (s *Session) find(q query, p Part) (*schema, error) {
-	isNumber := len(p.Data) == numberBytes
+	isNumber := len(p.Data) == numberBytes && !p.hasHeader
 	var ofValue *schema
 	if id, ok := ID(p.Value); ok && isNumber && q.isKey {
 		// This lookup starts beside the key's, so that one Await serves both. The value reports its own error.
-		ofValue, _ = s.find(query{id, place{topic: q.topic}}, Part{Data: p.Value})
+		ofValue, _ = s.find(query{id: id, place: place{topic: q.topic}}, Part{Data: p.Value})
 	}
 	why := noDoubt
-	if isNumber || q.isKey && len(p.Data) == uuidBytes {
+	switch {
+	case p.hasHeader:
+	case isNumber || q.isKey && len(p.Data) == uuidBytes:
 		why = plainSize
-	} else if q.isKey {
+	case q.isKey:
 		why = anyKey
 	}
 	hasRoom := len(s.pending) < sessionLookups && (why == noDoubt || len(s.pending) < sessionLookups/2)
@@ -88,8 +90,7 @@ func (s *Session) find(q query, p Part) (*schema, error) {
 	return found, err
 }
 
-func (s *Session) decode(d *Decoded, p Part) error {
-	q := query{d.SchemaID, place{p.Topic, p.IsKey}}
+func (s *Session) decode(d *Decoded, q query, p Part, rest []byte) error {
 	found, err := s.find(q, p)
 	if err != nil {
 		return err
@@ -97,14 +98,15 @@ func (s *Session) decode(d *Decoded, p Part) error {
 	if !s.allows(found) {
 		return errDenied
 	}
-	if found.invalid != nil {
+	if d.SchemaID = found.id; found.invalid != nil {
 		return found.invalid
 	}
-	if len(p.Data) > largeBytes {
+	data := p.payload(rest)
+	if len(data) > largeBytes {
 		s.registry.large <- struct{}{} // Its holders only compute, so the caller may hold a lock.
 		defer func() { <-s.registry.large }()
 	}
-	text, work, err := found.decode(p.Data[headerBytes:])
+	text, work, err := found.decode(data)
 	d.Format, d.Text, s.work = found.format, string(text), s.work+work
 	return err
 }

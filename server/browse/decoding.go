@@ -41,21 +41,26 @@ func dataOf(e *subscription.Event, isKey bool) []byte {
 	return e.Value
 }
 
-func (d *Decoding) decode(e *subscription.Event, isKey bool) *schemas.Decoded {
+// partOf returns a key or value, and whether it may name a schema.
+func (d *Decoding) partOf(e *subscription.Event, isKey bool) (_ schemas.Part, named bool) {
+	if d == nil {
+		return schemas.Part{}, false
+	}
 	part := schemas.Part{Topic: d.Topic, IsKey: isKey, Data: dataOf(e, isKey), Value: e.Value}
 	for _, h := range e.Headers {
 		part.ApplyHeader(h.Key, h.Value)
 	}
-	return d.Session.Decode(part)
+	return part, part.NamesSchema()
 }
 
 // search returns the JSON of a key or value, or nil.
 func (d *Decoding) search(e *subscription.Event, isKey bool) []byte {
-	if _, named := schemas.ID(dataOf(e, isKey)); !named || d == nil {
+	part, named := d.partOf(e, isKey)
+	if !named {
 		return nil
 	}
 	before := d.Session.Work()
-	decoded := d.decode(e, isKey)
+	decoded := d.Session.Decode(part)
 	if decoded == nil {
 		return nil
 	}
@@ -91,11 +96,11 @@ func (d *Decoding) hasField(e *subscription.Event, f *Field) bool {
 		return f.in(text)
 	}
 	data := bytes.TrimPrefix(dataOf(e, f.inKey), []byte("\ufeff"))
-	switch _, named := schemas.ID(data); {
+	switch _, named := d.partOf(e, f.inKey); {
 	case len(data) == 0:
 	case json.Valid(data):
 		return f.in(data)
-	case named && d != nil && d.Session == nil:
+	case named && d.Session == nil:
 		d.fail("a record names a schema, and the node runs without --schema-registry")
 	case f.inKey:
 		d.fail("a key is not JSON; search for the key or a text instead")
@@ -107,16 +112,17 @@ func (d *Decoding) hasField(e *subscription.Event, f *Field) bool {
 
 // show decodes a key or value of a page's record, and marks the copy r if limit clips the result.
 func (d *Decoding) show(r *Record, e *subscription.Event, isKey bool, limit int) *schemas.Decoded {
-	id, named := schemas.ID(dataOf(e, isKey))
-	if !named || d == nil || d.Session == nil {
+	part, named := d.partOf(e, isKey)
+	if !named || d.Session == nil {
 		return nil
 	}
 	if d.pageWork > maxPageWork || d.pageText > maxPageText {
 		r.Clipped = r.Clipped || limit > 0 // The console reads a clipped record again when it is opened.
+		id, _ := schemas.ID(part.Data)
 		return &schemas.Decoded{SchemaID: id, Error: "the page is too large to decode; read fewer records at once"}
 	}
 	before := d.Session.Work()
-	decoded := d.decode(e, isKey)
+	decoded := d.Session.Decode(part)
 	if decoded == nil {
 		return nil
 	}

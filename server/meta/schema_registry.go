@@ -4,9 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/stela-db/stela/internal/schemas"
 )
+
+// schemasTopic has the records of a schema registry.
+const schemasTopic = "_schemas"
 
 // HasSchemaRegistry reports whether the built-in schema registry is on.
 func (v *View) HasSchemaRegistry() bool { return v.Supports(SchemaRegistry) && v.WantsSchemaRegistry() }
@@ -24,11 +25,11 @@ func (v *View) WantsSchemaRegistry() bool {
 
 // IsRegistryTopic reports whether a topic belongs to the built-in schema registry, which is its only writer.
 func (v *View) IsRegistryTopic(name string) bool {
-	return name == schemas.Topic && v.HasSchemaRegistry()
+	return name == schemasTopic && v.HasSchemaRegistry()
 }
 
 // WhyRegistryTopic tells a client why the registry's topic rejects its request, and what to do.
-const WhyRegistryTopic = "topic " + schemas.Topic + " belongs to the built-in schema registry; use its API, or set " + KeySchemaRegistry + "=false first"
+const WhyRegistryTopic = "topic " + schemasTopic + " belongs to the built-in schema registry; use its API, or set " + KeySchemaRegistry + "=false first"
 
 var errRegistryTopic = fmt.Errorf("%s: %w", WhyRegistryTopic, ErrPolicyViolation)
 
@@ -55,9 +56,9 @@ func (v *View) checkHoldsSchemas(partitions int, configs map[string]string) erro
 	policy, _ := v.topicValue(findKey(v.config.catalog.topic, KeyCleanupPolicy), configs)
 	switch {
 	case partitions != 1:
-		return fmt.Errorf("the schema registry needs one partition in topic %s, not %d: %w", schemas.Topic, partitions, ErrPolicyViolation)
+		return fmt.Errorf("the schema registry needs one partition in topic %s, not %d: %w", schemasTopic, partitions, ErrPolicyViolation)
 	case strings.TrimSpace(policy) != policyCompact:
-		return fmt.Errorf("the schema registry needs %s=compact on topic %s, not %q: %w", KeyCleanupPolicy, schemas.Topic, policy, ErrPolicyViolation)
+		return fmt.Errorf("the schema registry needs %s=compact on topic %s, not %q: %w", KeyCleanupPolicy, schemasTopic, policy, ErrPolicyViolation)
 	}
 	return nil
 }
@@ -71,8 +72,8 @@ func (v *View) checkSchemaRegistry(t *alterTarget, configs map[string]string) er
 	if t.node != allNodes {
 		return fmt.Errorf("%s applies to the whole cluster, so set it without naming a node: %w", KeySchemaRegistry, ErrInvalidConfig)
 	}
-	if on, _ := parseBool(value); on && v.TopicByName(schemas.Topic) != nil {
-		return v.CheckHoldsSchemas(v.TopicByName(schemas.Topic))
+	if on, _ := parseBool(value); on && v.TopicByName(schemasTopic) != nil {
+		return v.CheckHoldsSchemas(v.TopicByName(schemasTopic))
 	}
 	return nil
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/schemas/evolution"
+	"github.com/stela-db/stela/internal/schemas/formats"
 	"github.com/stela-db/stela/internal/timerslack"
 	"github.com/stela-db/stela/server"
 )
@@ -217,7 +219,7 @@ func (c *serve) config() (server.Config, error) {
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},
 		Logger: logger, Version: cli.CurrentVersion().Version,
-		BrokerConfigs: map[string]string{},
+		BrokerConfigs: map[string]string{}, ParseSchema: evolution.Parse, CompileSchema: formats.Compile,
 	}
 	for _, text := range c.kafka {
 		l, err := parseListener(text)
