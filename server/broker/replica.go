@@ -48,7 +48,7 @@ func (f replicaFinder) Partition(topic *meta.Topic, number int32) (eventstore.Pa
 
 func (f replicaFinder) PartitionByID(id record.Partition) (eventstore.Partition, error) {
 	p, err := f.broker.lookupPartition(id)
-	if err == nil && !p.topic.Options.EventStore { // The caller already knows of a conversion.
+	if err == nil && !p.topic.Options.EventStore && !p.holdsSchemas() { // The caller already knows of a conversion.
 		err = errConverting
 	}
 	return replica{p}, err

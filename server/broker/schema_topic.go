@@ -18,6 +18,12 @@ func (b *Broker) AppendSchemas(ctx context.Context, p *Partition, builder *recor
 	return err
 }
 
+// holdsSchemas reports whether other nodes may ask for the partition's end on behalf of the registry. In both
+// cases its topic cannot become an event store.
+func (p *Partition) holdsSchemas() bool {
+	return p.topic.Name == schemas.Topic && (p.topic.Options.Compact || p.state.shard.broker.View().HasSchemaRegistry())
+}
+
 // checkWriter keeps producers out of the registry's topic. A link may still fill it while it is closed.
 func (batch *ProduceBatch) checkWriter() error {
 	p := batch.Partition

@@ -53,6 +53,14 @@ func (d *Decoding) partOf(e *subscription.Event, isKey bool) (_ schemas.Part, na
 	return part, part.NamesSchema()
 }
 
+// NamesSchema reports whether a record's key or value may name a schema.
+func NamesSchema(e *subscription.Event) bool {
+	var d Decoding
+	_, inKey := d.partOf(e, ofKey)
+	_, inValue := d.partOf(e, ofValue)
+	return inKey || inValue
+}
+
 // search returns the JSON of a key or value, or nil.
 func (d *Decoding) search(e *subscription.Event, isKey bool) []byte {
 	part, named := d.partOf(e, isKey)

@@ -14,7 +14,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/apierr"
@@ -75,7 +74,7 @@ func (s *Server) listMessages(r *httpserver.Request) error {
 	var messages []listedMessage
 	limits := browse.Limits{Clip: maxListedBytes}
 	err = s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
-		m := listedMessage{limits.CopyOf(job.Event), appendJob(nil, job)}
+		m := listedMessage{limits.CopyOf(job.Event), appendJob(nil, job), browse.NamesSchema(job.Event)}
 		m.Clipped, m.Headers = m.Clipped || len(m.Headers) > 0, nil
 		quotaOf(r).add(m.Bytes)
 		messages = append(messages, m)
@@ -83,7 +82,7 @@ func (s *Server) listMessages(r *httpserver.Request) error {
 	if err != nil {
 		return definite(err)
 	}
-	if s.config.Schemas == nil || !slices.ContainsFunc(messages, listedMessage.namesSchema) {
+	if s.config.Schemas == nil || !slices.ContainsFunc(messages, func(m listedMessage) bool { return m.namesSchema }) {
 		respondJSON(r, fasthttp.StatusOK, encodeListed(messages))
 		return nil
 	}
@@ -98,13 +97,8 @@ func (s *Server) listMessages(r *httpserver.Request) error {
 // A listedMessage is the beginning of a record, and its state in a queue.
 type listedMessage struct {
 	browse.Record
-	job []byte // from appendJob
-}
-
-func (m listedMessage) namesSchema() bool {
-	_, inKey := schemas.ID(m.Key)
-	_, inValue := schemas.ID(m.Value)
-	return inKey || inValue
+	job         []byte // from appendJob
+	namesSchema bool
 }
 
 // decodeListed adds the decodings to messages. One that retention has removed meanwhile gets none.

@@ -350,7 +350,10 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 		if errors.Is(err, kerr.MessageTooLarge) {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
 		}
-		if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
+		switch { // franz-go drops the node's message.
+		case errors.Is(err, kerr.PolicyViolation) && c.topic == "_schemas":
+			err = command.WithHint(err, "only the schema registry writes to this topic while it is on; use 'stela schema register'")
+		case errors.Is(err, kerr.PolicyViolation):
 			err = command.WithHint(err, "if 'stela topic describe %s' shows copy.source, the topic is closed until its link is promoted or its import ends", c.topic)
 		}
 		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {

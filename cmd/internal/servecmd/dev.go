@@ -35,6 +35,7 @@ const (
 func setDevDefaults(config *server.Config) {
 	for name, value := range map[string]string{
 		"group.initial.rebalance.delay.ms": "0",
+		"schema.registry.enable":           "true",
 	} {
 		if _, given := config.BrokerConfigs[name]; !given {
 			config.BrokerConfigs[name] = value
