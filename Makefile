@@ -213,15 +213,22 @@ client/typescript/node_modules: client/typescript/package-lock.json
 client/python/.venv/installed: client/python/test/requirements.txt
 	$(PYTHON) -m venv $(@D) && $(@D)/bin/pip install --quiet --no-compile --requirement $< && touch $@
 
+# Checkstyle also reads the two programs at the end. Starting afresh leaves no jars of other versions behind.
+client/java/target/checked: $(wildcard client/java/*.xml client/java/src/main/java/*/*/*/*/*.java client/java/src/test/java/*.java) \
+		tests/clients/java/Inherit.java tests/openapi/Generated.java
+	rm -rf $(@D)
+	MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $${MAVEN_OPTS:-}" mvn --batch-mode --quiet --file client/java --activate-profiles ci verify
+	touch $@
+
 .PHONY: lint-clients
-lint-clients: client/typescript/node_modules client/python/.venv/installed ## lint and type-check the clients for TypeScript and Python
+lint-clients: client/typescript/node_modules client/python/.venv/installed client/java/target/checked ## lint and type-check the clients for TypeScript, Python and Java
 	cd client/typescript && npx eslint . && npx tsc --strict
 	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
 	client/python/.venv/bin/ruff check $(PYTHON_TESTS)
 	client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
 
 .PHONY: polyglot
-polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
+polyglot: build lint-clients ## test the clients for Go, TypeScript, Python and Java on three processes; FULL=1 for the long runs
 	@cd tests/clients && $(GOTEST) polyglot $(if $(FULL),,-short -skip TestSubscriberMemory) -parallel 4 -timeout 20m ./polyglot
 
 .PHONY: browser

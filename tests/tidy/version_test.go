@@ -12,8 +12,11 @@ import (
 // TestVersion checks the files that cannot import the version. With -update, it writes it to the manifests.
 func TestVersion(t *testing.T) {
 	const npm = `("name": "[^"]*stela[^"]*",\s*"version": ")`
+	const maven = `(<artifactId>stela-client</artifactId>\s*<version>)`
 	for file, before := range map[string]string{
 		"packaging/helm/stela/Chart.yaml":     `(?m)(^(?:version|appVersion): "?)`,
+		"client/java/pom.xml":                 maven,
+		"client/java/README.md":               maven,
 		"client/python/pyproject.toml":        `(?m)(^version = ")`,
 		"client/typescript/package.json":      npm,
 		"client/typescript/package-lock.json": npm,

@@ -154,10 +154,17 @@ func TestCases(t *testing.T) {
 				if language == "go" && strings.HasPrefix(name, "a token function") {
 					continue // The Go driver has no token function.
 				}
+				steps := cases[name]
+				if language == "java" { // Java programs use Kafka's client for queues.
+					steps = slices.DeleteFunc(slices.Clone(steps), func(s step) bool { return s.Op == "send" || s.Op == "work" || s.Op == "queue" })
+				}
+				if len(steps) == 0 {
+					continue
+				}
 				t.Run(name, func(t *testing.T) {
 					topic := strings.ReplaceAll(t.Name(), "/", ".")
 					createTopic(t, c.Cluster, c.admin, client.Topic{Name: topic, Partitions: 1, Configs: map[string]string{"eventstore.tags": "true"}})
-					for _, s := range append([]step{{Op: "connect"}}, cases[name]...) {
+					for _, s := range append([]step{{Op: "connect"}}, steps...) {
 						s.Topic = cmp.Or(s.Topic, topic)
 						c.run(t, run, s)
 					}

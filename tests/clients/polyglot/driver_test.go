@@ -23,7 +23,7 @@ const (
 	python  = clients + "python/.venv/bin/python"
 )
 
-var languages = []string{"go", "typescript", "sync", "asyncio"}
+var languages = []string{"go", "typescript", "sync", "asyncio", "java"}
 
 // A step is one call of a client. Times are in milliseconds.
 type step struct {
@@ -94,7 +94,11 @@ func absolute(t testing.TB, path string) string {
 type driver func(step) []byte
 
 func startDriver(t testing.TB, language string) driver {
-	line := map[string][]string{"go": {os.Args[0], "driver"}, "typescript": {"node", clients + "typescript/build/test/driver.js"}}[language]
+	line := map[string][]string{
+		"go":         {os.Args[0], "driver"},
+		"typescript": {"node", clients + "typescript/build/test/driver.js"},
+		"java":       append([]string{"java"}, javaArguments(javaTarget+"classes:"+javaTarget+"test-classes:"+javaTarget+"lib/compile/*", "Driver")...),
+	}[language]
 	if line == nil {
 		line = []string{python, clients + "python/test/driver.py", language}
 	}

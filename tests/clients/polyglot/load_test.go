@@ -17,8 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func killLeader(t *testing.T, c *testcluster.Cluster, topic string) {
-	leader := 0
+func leaderOf(t *testing.T, c *testcluster.Cluster, topic string) (leader int) {
 	c.Eventually("a leader", func(ctx context.Context) error {
 		kafka, err := kadm.NewOptClient(kgo.SeedBrokers(c.Brokers()...))
 		succeed(t, err)
@@ -29,7 +28,11 @@ func killLeader(t *testing.T, c *testcluster.Cluster, topic string) {
 		}
 		return nil
 	})
-	c.Kill(leader)
+	return leader
+}
+
+func killLeader(t *testing.T, c *testcluster.Cluster, topic string) {
+	c.Kill(leaderOf(t, c, topic))
 	c.StartAll()
 }
 
@@ -39,6 +42,9 @@ func TestCompetingCommands(t *testing.T) {
 		commands, streams, kills = 200, 4, 1
 	}
 	for _, language := range languages {
+		if language == "java" && testing.Short() {
+			continue // TestJavaBank needs one JVM instead of five.
+		}
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
 			c := testcluster.New(t, 3)
@@ -111,7 +117,7 @@ func BenchmarkAppends(b *testing.B) {
 	const appends = 400
 	c := testcluster.New(b, 3, "--data-shards", "3")
 	createTopic(b, c, startCluster(b, c), client.EventStoreTopic("appends", 3))
-	for _, language := range languages[1:] {
+	for _, language := range []string{"typescript", "sync", "asyncio"} {
 		b.Run(language, func(b *testing.B) {
 			run, figures := connected(b, language, c), map[string][]float64{}
 			turn := func(bare bool) (rate, cpu float64) {
