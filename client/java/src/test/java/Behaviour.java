@@ -7,10 +7,16 @@ import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
 import java.util.function.BiConsumer;
+import java.util.function.Function;
 import java.util.stream.IntStream;
 import java.util.stream.StreamSupport;
 
@@ -21,6 +27,7 @@ import io.github.steladb.client.EventStream;
 import io.github.steladb.client.Expected;
 import io.github.steladb.client.Filter;
 import io.github.steladb.client.OutcomeUnknownException;
+import io.github.steladb.client.RejectedException;
 import io.github.steladb.client.Selection;
 import io.github.steladb.client.StelaClient;
 import io.github.steladb.client.StelaException;
@@ -52,6 +59,8 @@ final class Behaviour {
         checkEnd((subscription, reader) -> other.close(), other);
         Checks.expectFailure(IllegalStateException.class, "closed", () -> other.topic("behaviour", Integer.class).stream("a").read());
         checkCommands();
+        checkBurst();
+        checkRecreatedTopic();
         checkForeignData();
         checkSilentNode();
         checkArguments();
@@ -112,6 +121,40 @@ final class Behaviour {
         Checks.expect(List.of(0, 1, 2), sizes);
         List<Event> identified = List.of(Event.of("t", 1).withId("a"));
         Checks.expectFailure(IllegalArgumentException.class, "without ids", () -> stream.handle("c", history -> identified));
+    }
+
+    /** More threads than connections all get their turn. */
+    private void checkBurst() throws Exception {
+        ExecutorService threads = Executors.newFixedThreadPool(16);
+        try (StelaClient narrow = StelaClient.builder().nodes(node).connections(2).build()) {
+            EventStream<Integer> stream = narrow.topic("behaviour", Integer.class).stream("burst");
+            Callable<Appended> append = () -> stream.append(Expected.ANY, Event.of("t", 1));
+            for (Future<Appended> result : threads.invokeAll(Collections.nCopies(64, append))) {
+                result.get();
+            }
+            Checks.expect(64L, stream.read().count());
+        } finally {
+            threads.shutdown();
+        }
+    }
+
+    /** Neither a subscription nor a command may take the events of a new topic for those of the deleted one. */
+    private void checkRecreatedTopic() throws Exception {
+        Topic<Integer> recreated = client.topic("recreated", Integer.class);
+        EventStream<Integer> stream = recreated.stream("a");
+        Function<List<StoredEvent<Integer>>, List<Event>> repeatFirst = history -> List.of(Event.of("t", history.get(0).data()));
+        recreated.create();
+        stream.append(Expected.NONE, Event.of("t", 1));
+        stream.handle("old", repeatFirst);
+        try (var events = stream.subscribe(Selection.all().fromEnd())) {
+            HttpRequest delete = HttpRequest.newBuilder(URI.create("http://" + node + "/v1/topics/recreated")).DELETE().build();
+            Checks.expect(2, HttpClient.newHttpClient().send(delete, HttpResponse.BodyHandlers.discarding()).statusCode() / 100);
+            recreated.create();
+            stream.append(Expected.NONE, Event.of("t", 2), Event.of("t", 3), Event.of("t", 4));
+            Checks.expectFailure(RejectedException.class, "", events.iterator()::next);
+        }
+        stream.handle("new", repeatFirst);
+        Checks.expect(List.of(2, 3, 4, 2), stream.read().map(StoredEvent::data).toList());
     }
 
     /** An event that does not fit the class fails alone, and is never rounded to fit. */

@@ -92,12 +92,12 @@ final class Call {
             return failed(e, connection.describe(node, e), e.status() == 429 ? TimeUnit.SECONDS.toNanos(1) : backoff);
         } catch (IOException e) {
             boolean hasLeft = body != null && !body.withdraw();
+            nodes.avoid(node);
             if (isBadHandshake(e)) {
                 badHandshakes++;
-            } else {
-                mayBeStored |= hasLeft;
+                return failed(e, nodes.url(node) + ": " + e.getMessage() + "; check that this port has TLS, and the client's certificates", backoff);
             }
-            nodes.avoid(node);
+            mayBeStored |= hasLeft;
             return failed(e, connection.describe(node, e), backoff);
         } catch (InterruptedException | RuntimeException e) {
             mayBeStored |= body != null && !body.withdraw();
