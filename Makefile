@@ -299,6 +299,12 @@ schemas: ## decode records of Confluent's serializers with the running registry 
 	@tests/clients/install serializers
 	@"$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/serializers/bin/python3" -B tests/serializers/check.py $(if $(RECORD),--record)
 
+.PHONY: avro
+avro: ## compare the registry's verdicts on 5,000 pairs of Avro schemas with Java's, as a part of `make clients` (needs Java and Maven)
+	@tests/clients/install avro
+	@$(GOTEST) avro $(TAGS) -run TestAvroAgreesWithJava ./internal/schemas/evolution \
+		-args -seed $(SEED) -java-avro "$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/avro/lib/*"
+
 .PHONY: cuts
 cuts: ## cut the power of every set of nodes before every disk operation
 	@$(GOTEST) cuts -timeout 0 -run 'TestPowerCut$$' ./replication -args -cuts
@@ -308,7 +314,7 @@ fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
 	@FUZZTIME=$(FUZZTIME) FUZZJOBS=$(FUZZJOBS) .ci/fuzz
 
 .PHONY: clients
-clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
+clients: setup build avro ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
 	@cd tests/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites -seed $(SEED)
 
 .PHONY: small-disks

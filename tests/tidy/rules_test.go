@@ -161,6 +161,7 @@ var homes = map[string][]string{
 	"github.com/twmb/avro":                    {"internal/schemas/formats", "internal/schemas/evolution"},
 	"github.com/bufbuild/protocompile":        {"internal/schemas/formats", "internal/schemas/evolution"},
 	"google.golang.org/protobuf":              {"internal/schemas/formats", "internal/schemas/evolution"},
+	"github.com/jhump/protoreflect/v2":        {"internal/schemas/evolution"},
 	"google.golang.org/genproto":              {"internal/schemas/formats"},
 	"golang.org/x/term":                       {"cmd"},
 	"golang.org/x/text":                       {"cmd", "internal/charset"},
@@ -171,6 +172,7 @@ var homes = map[string][]string{
 	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4": {"cmd/internal/scripts"},
+	"github.com/santhosh-tekuri/jsonschema/v6":   {"internal/schemas/evolution"},
 	"github.com/youmark/pkcs8":                   {"cmd/internal/scripts"},
 	"software.sslmate.com/src/go-pkcs12":         {"cmd/internal/scripts"},
 

@@ -5,13 +5,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 const (
 	// maxSteps bounds the time of a check. A step is about one comparison of two types, fields or values.
 	maxSteps = 2_000_000
 	// maxLevels bounds a check's recursion, which references can lead much deeper than a schema's text is nested.
-	maxLevels  = 2000
+	maxLevels  = 10_000
 	maxReasons = 20
 	// maxPartRunes bounds the place and the cause in a reason, since both quote the schemas.
 	maxPartRunes = 400
@@ -39,12 +40,11 @@ func (c *check) enter(part string) { c.path = append(c.path, part) }
 func (c *check) leave() { c.path = c.path[:len(c.path)-1] }
 
 func (c *check) place() string {
-	var name strings.Builder
-	first := max(0, len(c.path)-maxPartRunes)
-	for _, part := range c.path[first:] {
-		name.WriteString(part[:min(len(part), maxPartRunes)])
+	name := ""
+	for i := len(c.path) - 1; i >= 0 && len(name) < utf8.UTFMax*maxPartRunes; i-- {
+		name = c.path[i][:min(len(c.path[i]), utf8.UTFMax*maxPartRunes)] + name
 	}
-	runes := []rune(strings.TrimPrefix(name.String(), "."))
+	runes := []rune(strings.TrimPrefix(name, "."))
 	switch {
 	case len(runes) > maxPartRunes:
 		return "..." + string(runes[len(runes)-maxPartRunes:])
@@ -56,7 +56,7 @@ func (c *check) place() string {
 
 // reject notes a reason at the present field.
 func (c *check) reject(format string, arguments ...any) {
-	if !c.spend(1) {
+	if !c.spend(100 + len(c.path)/8) {
 		return
 	}
 	reason := fmt.Sprintf("%s: %.*s", c.place(), maxPartRunes, fmt.Sprintf(format, arguments...))

@@ -19,6 +19,8 @@ const (
 	maxReferences = 100
 )
 
+var errTooLong = formats.LimitError(fmt.Sprintf("it has more than %d MiB, including its references", maxBytes>>20))
+
 // Parse is a schemas.Parser.
 func Parse(format string, sources []schemas.Source) (_ schemas.Schema, err error) {
 	defer func() { // A library's panic over a user's schema must not end the node.
@@ -35,6 +37,10 @@ func Parse(format string, sources []schemas.Source) (_ schemas.Schema, err error
 	switch format {
 	case "AVRO":
 		s.model, canonical, err = parseAvro(sources)
+	case "PROTOBUF":
+		canonical, err = s.parseProtobuf(sources)
+	case "JSON":
+		s.model, canonical, err = parseJSONSchema(sources)
 	default:
 		err = fmt.Errorf("the type %.40q is not AVRO, PROTOBUF or JSON", format)
 	}
@@ -56,7 +62,7 @@ func checkSize(sources []schemas.Source) error {
 	case len(sources)-1 > maxReferences:
 		return formats.LimitError(fmt.Sprintf("it has more than %d references, including indirect ones", maxReferences))
 	case size > maxBytes:
-		return formats.LimitError(fmt.Sprintf("it has more than %d MiB, including its references", maxBytes>>20))
+		return errTooLong
 	}
 	return nil
 }

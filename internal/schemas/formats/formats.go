@@ -1,5 +1,6 @@
 // Package formats converts Avro, Protobuf and JSON Schema data to JSON, within limits on time and
-// memory. Only the program stela imports it, because its libraries are large.
+// memory. The registry's checks use its linkers. Only the program stela imports it, because its
+// libraries are large.
 package formats
 
 import (

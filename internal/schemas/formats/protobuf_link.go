@@ -2,7 +2,10 @@ package formats
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -18,9 +21,19 @@ import (
 	"github.com/stela-db/stela/internal/schemas"
 )
 
-// A protobufLinker resolves the types of a schema. It leaves out protoc's checks, because registries accept
-// more than protoc does, such as options without their imports and fields whose JSON names collide.
+// A detail says how much of a file the linker keeps.
+type detail int
+
+const (
+	forDecoding      detail = iota // only the types and the features of editions, unchecked
+	withKnownOptions               // all but custom options, of which it keeps only Confluent's
+	withAllOptions
+)
+
+// A protobufLinker resolves the types of a schema. It leaves out most of protoc's checks, because registries
+// accept more than protoc does, such as options without their imports and fields whose JSON names collide.
 type protobufLinker struct {
+	detail  detail
 	sources map[string]schemas.Source
 	linked  map[string]linker.File // nil while the file's imports are linked
 	symbols linker.Symbols
@@ -55,12 +68,15 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := parser.ResultFromAST(tree, false, handler)
-	if err != nil {
+	parsed, err := parser.ResultFromAST(tree, l.detail != forDecoding, reporter.NewHandler(reporter.NewReporter(allowMapEntries, nil)))
+	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
 	declared := parsed.FileDescriptorProto()
-	dropOptions(declared.ProtoReflect())
+	// Kafka Connect uses Confluent's options without importing them.
+	if l.dropOptions(declared.ProtoReflect()) && path != confluentMeta && !slices.Contains(declared.GetDependency(), confluentMeta) {
+		declared.Dependency = append(declared.Dependency, confluentMeta)
+	}
 	imports := make(linker.Files, len(declared.GetDependency()))
 	for i, name := range declared.GetDependency() {
 		if imports[i], err = l.file(name); err != nil {
@@ -81,22 +97,30 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	return file, nil
 }
 
-// dropOptions removes the services, extensions and options in a declaration, except for the features of editions,
-// which alone affect decoding. isSpelledOutMap recognizes the entries of a map without their option.
-func dropOptions(declaration protoreflect.Message) {
+// allowMapEntries ignores the error for the entries of a map that are spelled out, as Confluent's Java serializer does.
+func allowMapEntries(err reporter.ErrorWithPos) error {
+	if strings.Contains(err.Error(), "map_entry option should not be set") {
+		return nil
+	}
+	return err
+}
+
+// dropOptions removes from a declaration what the linker's detail leaves out, and reports whether an option of
+// Confluent remains. For decoding, isSpelledOutMap recognizes the entries of a map without their option.
+func (l *protobufLinker) dropOptions(declaration protoreflect.Message) (hasMeta bool) {
 	for field, value := range declaration.Range {
 		switch {
 		case field.Message() == nil:
-		case field.Name() == "service", field.Name() == "extension":
+		case l.detail == forDecoding && (field.Name() == "service" || field.Name() == "extension"):
 			declaration.Clear(field)
 		case !field.IsList():
-			dropOptions(value.Message())
+			hasMeta = l.dropOptions(value.Message()) || hasMeta
 		default:
 			list, kept := value.List(), 0
 			for i := range list.Len() {
 				item := list.Get(i)
-				if option, ok := item.Message().Interface().(*descriptorpb.UninterpretedOption); !ok || isFeature(option) {
-					dropOptions(item.Message())
+				if option, ok := item.Message().Interface().(*descriptorpb.UninterpretedOption); !ok || l.keeps(option) {
+					hasMeta = l.dropOptions(item.Message()) || isMeta(option) || hasMeta
 					list.Set(kept, item)
 					kept++
 				}
@@ -104,13 +128,19 @@ func dropOptions(declaration protoreflect.Message) {
 			list.Truncate(kept)
 		}
 	}
+	return hasMeta
 }
 
-func isFeature(option *descriptorpb.UninterpretedOption) bool {
-	for _, part := range option.GetName() {
-		if part.GetIsExtension() {
-			return false
-		}
+func (l *protobufLinker) keeps(option *descriptorpb.UninterpretedOption) bool {
+	isCustom := slices.ContainsFunc(option.GetName(), (*descriptorpb.UninterpretedOption_NamePart).GetIsExtension)
+	if l.detail == forDecoding {
+		return !isCustom && option.GetName()[0].GetNamePart() == "features"
 	}
-	return option.GetName()[0].GetNamePart() == "features"
+	return l.detail == withAllOptions || !isCustom || isMeta(option)
+}
+
+var metaOption = regexp.MustCompile(`^\.?confluent\.(file|message|field|enum|enum_value)_meta$`)
+
+func isMeta(option *descriptorpb.UninterpretedOption) bool {
+	return option != nil && metaOption.MatchString(option.GetName()[0].GetNamePart())
 }

@@ -1,6 +1,7 @@
 package formats
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 
@@ -25,6 +26,8 @@ import (
 	"github.com/stela-db/stela/internal/schemas"
 )
 
+const confluentMeta = "confluent/meta.proto"
+
 // Registries let a schema import Google's and Confluent's common types without a reference. The blank
 // imports above register Google's, and these declarations match Confluent's.
 var confluentFiles = map[string]string{
@@ -33,12 +36,27 @@ var confluentFiles = map[string]string{
 	"confluent/types/decimal.proto": `syntax = "proto3"; import public "confluent/type/decimal.proto";`,
 	"confluent/type/variant.proto": `syntax = "proto3"; package confluent.type;
 		message Variant { bytes metadata = 1; bytes value = 2; }`,
-	"confluent/meta.proto": `syntax = "proto3"; package confluent;
-		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }`,
+	confluentMeta: `syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
+		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+		extend google.protobuf.FileOptions { Meta file_meta = 1088; }
+		extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
+		extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
+		extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
+		extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }`,
 }
 
-func compileProtobuf(sources []schemas.Source) (converter, error) {
-	l := protobufLinker{sources: map[string]schemas.Source{}, linked: map[string]linker.File{}}
+// LinkProtobuf validates the last source and returns its file. If custom options cannot be resolved, it leaves
+// them out, and isWhole is false.
+func LinkProtobuf(sources []schemas.Source) (file linker.File, isWhole bool, err error) {
+	if file, err = linkProtobuf(sources, withAllOptions); err == nil || errors.Is(err, schemas.ErrTooLarge) {
+		return file, true, err
+	}
+	file, err = linkProtobuf(sources, withKnownOptions)
+	return file, false, err
+}
+
+func linkProtobuf(sources []schemas.Source, detail detail) (linker.File, error) {
+	l := protobufLinker{detail: detail, sources: map[string]schemas.Source{}, linked: map[string]linker.File{}}
 	tokensLeft := maxTokens
 	for _, source := range sources {
 		tokens := protobufToken.FindAllString(commentOrString.ReplaceAllString(source.Text, " _ "), tokensLeft+1)
@@ -53,7 +71,11 @@ func compileProtobuf(sources []schemas.Source) (converter, error) {
 			l.sources[source.Name] = source
 		}
 	}
-	file, err := l.file(sources[len(sources)-1].Name)
+	return l.file(sources[len(sources)-1].Name)
+}
+
+func compileProtobuf(sources []schemas.Source) (converter, error) {
+	file, err := linkProtobuf(sources, forDecoding)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,207 @@
+package evolution
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/stela-db/stela/internal/schemas"
+	"github.com/stela-db/stela/internal/schemas/formats"
+)
+
+// The library's time grows with the square of the number of subschemas, and with the lengths of their paths and ids.
+const (
+	maxSubschemas = 10_000
+	maxPathBytes  = 2 << 20 // of all subschemas together
+	maxIDs        = 2000
+)
+
+// sourceScheme starts the addresses under which the library knows the sources.
+const sourceScheme = "source:///"
+
+type jsonModel struct {
+	root   *node
+	digest [32]byte // of all sources
+}
+
+func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err error) {
+	l, digest := jsonLinker{sources: sources, documents: make([]any, len(sources))}, sha256.New()
+	for i, source := range sources {
+		if l.documents[i], err = decodeJSON(source.Text); err != nil {
+			return nil, nil, inSource(sources, i, err)
+		}
+		if canonical, err = json.Marshal(l.documents[i]); err != nil {
+			return nil, nil, err
+		}
+		if err := l.prepare(l.documents[i], l.targets(i), 0); err != nil {
+			return nil, nil, err
+		}
+		fmt.Fprintf(digest, "%q %d %s", source.Name, source.References, canonical)
+	}
+	// Generators such as pydantic name no draft, so the newest one that fits applies.
+	var compiled *jsonschema.Schema
+	for _, draft := range []*jsonschema.Draft{jsonschema.Draft2020, jsonschema.Draft7, jsonschema.Draft4} {
+		var problem error
+		if compiled, problem = l.compile(draft); problem == nil {
+			return jsonModel{converter{}.convert(compiled), [32]byte(digest.Sum(nil))}, canonical, nil
+		}
+		if err == nil {
+			err = l.explain(problem)
+		}
+		if !l.lacksDraft || !errors.As(problem, new(*jsonschema.SchemaValidationError)) {
+			break
+		}
+	}
+	return nil, nil, err
+}
+
+// A jsonLinker prepares the sources of a JSON schema for the library.
+type jsonLinker struct {
+	sources                    []schemas.Source
+	documents                  []any
+	lacksDraft                 bool // in any source
+	subschemas, pathBytes, ids int
+}
+
+func idOf(document any) string {
+	object, _ := document.(map[string]any)
+	id, ok := object["$id"].(string)
+	if !ok {
+		id, _ = object["id"].(string)
+	}
+	return strings.TrimSuffix(id, "#")
+}
+
+// targets returns the function that finds the source for an address in a $ref. An address may be a source's name
+// or id. A source's own references take precedence, because others may have another version under the same name.
+func (l *jsonLinker) targets(source int) func(address string) (int, bool) {
+	base, err := url.Parse(idOf(l.documents[source]))
+	resolve := func(address string) string {
+		if parsed, problem := url.Parse(address); err == nil && problem == nil {
+			return base.ResolveReference(parsed).String()
+		}
+		return address
+	}
+	known := map[string]int{}
+	learn := func(i int) {
+		for _, address := range []string{idOf(l.documents[i]), l.sources[i].Name} {
+			if address, _, _ = strings.Cut(address, "#"); address != "" {
+				known[resolve(address)] = i
+			}
+		}
+	}
+	for i := range source {
+		learn(i)
+	}
+	delete(known, resolve(""))
+	for _, i := range l.sources[source].References {
+		learn(i)
+	}
+	return func(address string) (int, bool) {
+		i, ok := known[resolve(address)]
+		return i, ok && address != ""
+	}
+}
+
+var knownDraft = regexp.MustCompile(`^https?://json-schema\.org/(draft-0[467]/|draft/2019-09/|draft/2020-12/)schema#?$`)
+
+// prepare checks the limits, and points each $ref to its source.
+func (l *jsonLinker) prepare(tree any, target func(string) (int, bool), pathBytes int) error {
+	object, isObject := tree.(map[string]any)
+	if _, isBool := tree.(bool); isObject || isBool {
+		l.subschemas, l.pathBytes = l.subschemas+1, l.pathBytes+pathBytes
+	}
+	id := idOf(tree)
+	if id != "" {
+		l.ids++
+	}
+	switch {
+	case l.subschemas > maxSubschemas:
+		return formats.LimitError(fmt.Sprintf("it has more than %d objects and booleans", maxSubschemas))
+	case l.pathBytes > maxPathBytes:
+		return formats.LimitError(fmt.Sprintf("the paths of its objects have more than %d MiB together", maxPathBytes>>20))
+	case l.ids > maxIDs || len(id) > maxNameBytes:
+		return formats.LimitError(fmt.Sprintf("it has more than %d ids, or one of more than %d bytes", maxIDs, maxNameBytes))
+	}
+	if draft, isText := object["$schema"].(string); (isText || pathBytes == 0) && !knownDraft.MatchString(draft) {
+		delete(object, "$schema")
+		l.lacksDraft = true
+	}
+	if reference, ok := object["$ref"].(string); ok {
+		address, fragment, _ := strings.Cut(reference, "#")
+		if i, ok := target(address); ok {
+			object["$ref"] = fmt.Sprint(sourceScheme, i, "#", fragment)
+		}
+	}
+	// OpenAPI's discriminator, which pydantic writes, names a property that every value has.
+	discriminator, _ := object["discriminator"].(map[string]any)
+	if name, ok := discriminator["propertyName"].(string); ok && object["oneOf"] != nil && object["required"] == nil {
+		object["required"] = []any{name}
+	}
+	for key, child := range object {
+		if err := l.prepare(child, target, pathBytes+1+len(key)); err != nil {
+			return err
+		}
+	}
+	items, _ := tree.([]any)
+	for _, item := range items {
+		if err := l.prepare(item, target, pathBytes+2); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A writtenPattern is a regular expression that is not compiled, since Go lacks some of JavaScript's syntax.
+type writtenPattern string
+
+func (p writtenPattern) String() string { return string(p) }
+
+// MatchString is never called, because the library validates no data here.
+func (writtenPattern) MatchString(string) bool { return false }
+
+func (l *jsonLinker) compile(draft *jsonschema.Draft) (*jsonschema.Schema, error) {
+	compiler := jsonschema.NewCompiler()
+	compiler.UseLoader(jsonschema.SchemeURLLoader{}) // The default loader reads files. This one knows no scheme.
+	compiler.UseRegexpEngine(func(text string) (jsonschema.Regexp, error) { return writtenPattern(text), nil })
+	compiler.DefaultDraft(draft)
+	compiler.AssertFormat()
+	for i, document := range l.documents {
+		if err := compiler.AddResource(sourceScheme+strconv.Itoa(i), document); err != nil {
+			return nil, err
+		}
+	}
+	return compiler.Compile(sourceScheme + strconv.Itoa(len(l.documents)-1))
+}
+
+var sourceAddress = regexp.MustCompile(sourceScheme + `(\d+\b)?`)
+
+// explain turns an error of the library into one line, with the names of the sources.
+func (l *jsonLinker) explain(err error) error {
+	text := err.Error()
+	var invalid *jsonschema.SchemaValidationError
+	var cause *jsonschema.ValidationError
+	if missing, ok := errors.AsType[*jsonschema.LoadURLError](err); ok {
+		text = fmt.Sprintf("no reference is named %q; register that schema, and add it to the references", missing.URL)
+	} else if errors.As(err, &invalid) && errors.As(invalid.Err, &cause) {
+		for len(cause.Causes) > 0 {
+			cause = slices.MaxFunc(cause.Causes, func(a, b *jsonschema.ValidationError) int { return len(a.InstanceLocation) - len(b.InstanceLocation) })
+		}
+		text = strings.TrimPrefix(fmt.Sprint(strings.TrimSuffix(invalid.URL, "#"), " ", cause), fmt.Sprint(sourceScheme, len(l.sources)-1, " "))
+	}
+	text = sourceAddress.ReplaceAllStringFunc(text, func(address string) string {
+		if i, err := strconv.Atoi(address[len(sourceScheme):]); err == nil && i < len(l.sources)-1 {
+			return l.sources[i].Name
+		}
+		return ""
+	})
+	return fmt.Errorf("%.1000s", text)
+}
