@@ -294,7 +294,15 @@ func isSetupError(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, hungUp := errors.AsType[*kgo.ErrFirstReadEOF](err) // A broker that requires TLS or a login does that.
 	refusal, refused := errors.AsType[*kerr.Error](err)
-	return untrusted || hungUp || refused && !refusal.Retriable || errors.Is(err, errClearPassword) || errors.Is(err, ErrOtherCluster)
+	return untrusted || hungUp || refused && !refusal.Retriable || errors.Is(err, errClearPassword) || errors.Is(err, ErrOtherCluster) ||
+		isWrongPort(err)
+}
+
+// isWrongPort reports whether an HTTP request has reached a Kafka port, or a Kafka request an HTTP port. franz-go
+// says the latter only in its text.
+func isWrongPort(err error) bool {
+	status, ok := errors.AsType[*StatusError](err)
+	return ok && status.Kind == "kafka-port" || strings.Contains(err.Error(), "'HTTP' in ascii")
 }
 
 // A requestBuilder returns a request for the node whose URLs start with base.

@@ -181,8 +181,12 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.early = c.early[n:]
 		return n, nil
 	}
+	if c.notHTTP {
+		return 0, errMalformed
+	}
 	n, err := c.Conn.Read(b)
 	if n > 0 {
+		c.notHTTP, c.begun = !c.begun && b[0] == 0, true
 		return n, nil // TLS may report the end together with the last bytes. The next read repeats it.
 	}
 	c.readFailed = c.readFailed || err != nil

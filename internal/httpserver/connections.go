@@ -52,6 +52,9 @@ type conn struct {
 	last *fasthttp.RequestCtx // its latest request; belongs to the goroutine that serves the connection
 	// readFailed says that the request being read is incomplete. It belongs to the same goroutine.
 	readFailed bool
+	// begun says that a byte has arrived, and notHTTP that the first one was zero, as in a Kafka request. fasthttp
+	// would wait for the end of that line until the timeout. Both belong to the goroutine that reads.
+	begun, notHTTP bool
 	// stream, if set, takes over when fasthttp is done with the connection.
 	stream func()
 	// early is what WatchClient has read of the next request. It belongs to the goroutine that reads.

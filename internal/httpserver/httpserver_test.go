@@ -270,6 +270,7 @@ func TestMalformedRequests(t *testing.T) {
 		serve(t, s, func(t *testing.T, pipes *network.Pipes) {
 			for _, test := range [][3]string{
 				{"\x00\x01\r\n\r\n", "400", "not a valid HTTP/1.1 request"},
+				{"\x00\x00\x00\x0b\x00\x12\x00\x00\x00\x00\x00\x01\x00\x01k", "400", "not a valid HTTP/1.1 request"}, // Kafka's ApiVersions
 				{"GET / HTTP/1.1\r\nX: " + strings.Repeat("x", 5<<10) + "\r\n\r\n", "431", "larger than 4096 bytes"},
 				{"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1025\r\n\r\n", "413", "larger than 1024 bytes"},
 				{"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n123", "408", "within 1s"},
@@ -281,7 +282,7 @@ func TestMalformedRequests(t *testing.T) {
 			}
 		})
 	})
-	if got := c.Metrics.MalformedRequests.Value(); got != 4 {
+	if got := c.Metrics.MalformedRequests.Value(); got != 5 {
 		t.Errorf("%d malformed requests", got)
 	}
 }

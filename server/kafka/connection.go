@@ -94,6 +94,9 @@ func (c *connection) run() {
 		}
 		if err != nil {
 			c.logClose(err)
+			if first && isHTTP(size) {
+				c.rejectHTTP()
+			}
 			break
 		}
 		deadline = c.nextDeadline(start)
@@ -184,18 +187,6 @@ func (c *connection) request(size uint32) error {
 		return fmt.Errorf("request %s of %d bytes: %w", api.name, size, errMalformed)
 	}
 	return c.startHandler(api, h)
-}
-
-// describeNonKafka recognizes clients of other protocols by their first four bytes, which were read as a
-// size.
-func describeNonKafka(size uint32) string {
-	switch {
-	case size>>16 == 0x1603:
-		return " (a TLS hello: this listener speaks plaintext)"
-	case slices.Contains([]string{"GET ", "POST", "PUT ", "HEAD"}, string(binary.BigEndian.AppendUint32(nil, size))):
-		return " (an HTTP request: this listener speaks Kafka's protocol)"
-	}
-	return ""
 }
 
 // startHandler reads any request but Produce and handles it on a goroutine, once all earlier requests are

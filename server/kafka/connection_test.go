@@ -1,16 +1,19 @@
 package kafka
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -277,7 +280,6 @@ func hostile() map[string][]byte {
 		"noise":                   noise,
 		"framed noise":            framed(noise[1:]),
 		"tls hello":               []byte("\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"),
-		"http":                    []byte("GET / HTTP/1.1\r\nHost: here\r\n\r\n"),
 		"size of nothing":         {0, 0, 0, 0},
 		"size below a header":     {0, 0, 0, 7, 0, 18, 0, 0, 0, 0, 0},
 		"negative size":           {0xff, 0xff, 0xff, 0xff},
@@ -338,10 +340,23 @@ func TestHostileFramesCloseTheirConnectionOnly(t *testing.T) {
 
 func TestHintsForOtherProtocols(t *testing.T) {
 	dial, logged := start(t, Limits{})
-	for _, hello := range []string{"\x16\x03\x01\x02\x00\x01", "GET / HTTP/1.1\r\n"} {
+	conn := dial()
+	_, _ = conn.Write([]byte("\x16\x03\x01\x02\x00\x01"))
+	checkClosed(t, "a TLS hello", conn)
+	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH"} {
 		conn := dial()
-		_, _ = conn.Write([]byte(hello))
-		checkClosed(t, hello, conn)
+		_, _ = conn.Write([]byte(method + " / HTTP/1.1\r\nHost: here\r\n\r\n"))
+		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			t.Fatalf("%s: %v", method, err)
+		}
+		var problem struct{ Title string }
+		err = json.NewDecoder(response.Body).Decode(&problem)
+		response.Body.Close()
+		if err != nil || response.StatusCode != http.StatusServiceUnavailable || problem.Title != "this is a Kafka port" {
+			t.Errorf("%s: status %d, %+v, %v", method, response.StatusCode, problem, err)
+		}
+		checkClosed(t, method, conn)
 	}
 	for _, want := range []string{"TLS hello", "HTTP request"} {
 		if !strings.Contains(logged.String(), want) {

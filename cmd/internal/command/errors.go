@@ -120,6 +120,7 @@ func Report(w io.Writer, cmd *cobra.Command, err error, explain func(error) erro
 	}
 	var wrong *usageError
 	isWrong := errors.As(err, &wrong) || isUnknownCommand(err)
+	err = explainPort(cmd, err)
 	if explain != nil && !isWrong && !HasHint(err) {
 		err = explain(err)
 	}
