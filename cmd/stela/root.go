@@ -58,7 +58,6 @@ credentials of a cluster under a name.`,
 	root.SetIn(t.In)
 	root.SetOut(t.Out)
 	root.SetErr(t.Err)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return command.Usage(err) })
 	flags := root.PersistentFlags()
 	flags.String("config", "", "YAML `file` with flags as keys")
 	flags.StringSliceVarP(&g.Brokers, "brokers", "b", []string{cli.DefaultBroker}, "Kafka `addresses` of the cluster, comma separated")
@@ -86,7 +85,10 @@ credentials of a cluster under a name.`,
 		if command.IsTerminal(t.In) {
 			g.Ask = func(prompt string) (string, error) { return command.AskPassword(cmd.Context(), t.In, t.Err, prompt) }
 		}
-		return command.CheckFormat(g.Output)
+		if err := command.CheckFormat(g.Output); err != nil {
+			return habits.Explain(cmd, "-o", err) // It is the offset in rpk and kcat.
+		}
+		return nil
 	}
 	root.AddCommand(
 		servecmd.New(g), clustercmd.New(g), benchcmd.New(g), democmd.New(g), democmd.NewRole(g), topiccmd.New(g), recordcmd.NewProduce(g), recordcmd.NewConsume(g), groupcmd.New(g), queuecmd.New(g),
@@ -112,6 +114,7 @@ credentials of a cluster under a name.`,
 	command.KeepOnCommandLine(root, "link run --skip-lost", "link promote --all", "link promote --force", "link cancel --all", "link cancel --yes")
 	command.KeepOnCommandLine(root, "recover --lift-fence", "recover --set-aside", "recover --skip-unresolved", "restore --skip-unresolved", "salvage --set-aside", "salvage --successor")
 	command.ReadValuesAsMeant(root, t.Getenv)
+	habits.Suggest(root)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)
 	command.WrapHelp(root)
