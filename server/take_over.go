@@ -52,9 +52,9 @@ func (s *Server) confirmTakeOver(superseded []string) error {
 	c := &s.config
 	return replication.ConfirmTakeOver(c.Storage, c.Data, func(former map[int32]string, skipUnresolved bool) error {
 		if len(c.Peers) > 1 {
-			s.logger.Warn("this node has taken over with --peers, so the health and erasures wait until those nodes have joined with empty directories; " +
+			s.logger.Warn("this node has taken over with --peers, so the cluster is reported as degraded and erasures stay pending until the other nodes in --peers have joined; " +
 				"if they stay away, run 'stela cluster remove' for each, and give the machines new numbers when they return; " +
-				"keep their old directories until you have read the writes that this cluster lacks")
+				"before you reuse a machine, export the writes that this cluster lacks with 'stela salvage'")
 		}
 		check := takeOverCheck{&TakeOver{Certs: c.Certs, Network: c.Network, SkipUnresolved: skipUnresolved}, c.Node, superseded, s.logger}
 		err := check.run(context.Background(), former)

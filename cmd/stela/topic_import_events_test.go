@@ -103,6 +103,27 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(1, secret, "topic import events --append", "may be an erased event")
 }
 
+func TestImportKeepsLostEventsOfAnErasedStreamOut(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	s.expect(0, "", "topic create events -p 1 -c eventstore.enable=true")
+	s.expect(0, "ann:1\nbob:1\nbob:2\n", "produce events -k :")
+	s.expect(0, "", "stream erase events ann --before end")
+	s.expect(0, "", "stream erase events bob --before 1")
+	line := func(offset int, key, value string, timestamp int64) string {
+		return fmt.Sprintf(`{"partition":0,"offset":%d,"key":%q,"value":%q,"timestamp":%d,"headers":{"ce_id":"%[1]d"}}`+"\n", offset, key, value, timestamp)
+	}
+	// The old cluster has erased the stream too, at another version.
+	const erased = `{"partition":0,"offset":5,"key":"ann","value":null,"timestamp":1,"version":2,"effect":"erase","headers":{"ce_id":"e","ce_erased":"true"}}` + "\n"
+	const marker = `{"partition":0,"offset":6,"key":"ann","value":"{\"before\":3,\"erase\":true}","timestamp":2,"version":3,"effect":"erase",` +
+		`"headers":{"ce_id":"m","ce_source":"/stela","ce_type":"stela.stream.truncated"}}` + "\n"
+	lost := line(3, "ann", "secret", 1) + line(4, "bob", "kept", 1) + erased + marker + line(7, "ann", "returned", time.Now().Add(time.Minute).UnixMilli())
+	s.expect(1, lost, "topic import events --append", `stream "ann" was erased`, "--skip-erased")
+	s.expect(0, lost, "topic import events --append --skip-erased", "imported 2", "possibly erased 3")
+	if got := s.expect(0, "", "topic export events", "kept", "returned"); strings.Contains(got, "secret") {
+		t.Errorf("the topic has an event from before the erasure: %s", got)
+	}
+}
+
 func TestImportRepeatsErasures(t *testing.T) {
 	s := shellAt(t, testcluster.Embedded(t, 1))
 	for topic, headers := range map[string]string{"without-ids": "", "equal-ids": " -H ce_id=1"} {

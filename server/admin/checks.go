@@ -170,7 +170,7 @@ func (o *observations) findUnreachableNodes() (summary, nextStep string) {
 	if clause == "" {
 		clause, _ = o.describeUnreachable(true)
 		nextStep = "Start each such node with an empty directory, since one from before a recovery or a restore belongs to another cluster. " +
-			"Move the old directory away first, because it may have writes that this cluster lacks. " +
+			"Keep the old data, because it may have writes that this cluster lacks; 'stela salvage --set-aside' exports them and makes room. " +
 			"To do without a node, run 'stela cluster remove'."
 	} else if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == members.Joining }); i >= 0 {
 		nextStep += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", o.nodes[i].Node)

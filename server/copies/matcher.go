@@ -17,6 +17,8 @@ type Matcher struct {
 	// What follows it in the source is therefore not erased.
 	cleared       map[string]origin
 	matchedErased map[string]int64 // by key
+	// markers has, by key, the origin of the line that is the marker of the stream's whole erasure.
+	markers map[string]origin
 }
 
 // An origin is where a copy was read from.
@@ -44,7 +46,7 @@ func (s *Stored) NewMatcher() *Matcher {
 	}
 	return &Matcher{
 		stored: s, taken: make([]bool, len(s.records)), passed: make([]int32, len(s.records)),
-		cleared: map[string]origin{}, matchedErased: map[string]int64{},
+		cleared: map[string]origin{}, matchedErased: map[string]int64{}, markers: map[string]origin{},
 	}
 }
 
@@ -72,7 +74,21 @@ func (m *Matcher) Match(r *recordline.Record, expected Position) (Verdict, Posit
 			return MaybeErased, Position{}
 		}
 	}
+	if hasErasure && m.precedesErasure(r) {
+		return BeforeErasure, Position{}
+	}
 	return Missing, Position{}
+}
+
+// precedesErasure reports whether a line is a copy that is older than the erasure of its whole stream.
+// Producers choose the times of their events, so the order in the source decides if that has the marker.
+func (m *Matcher) precedesErasure(r *recordline.Record) bool {
+	whole := m.stored.erasures[string(r.Key)].whole
+	if whole == nil || !r.IsCopy() || r.Untimed || r.Timestamp >= whole.timestamp {
+		return false
+	}
+	marker, ok := m.markers[string(r.Key)]
+	return !ok || !originOf(r).follows(marker)
 }
 
 // passErasure notes a match in a stream with an erasure. The erased events of one batch look alike
@@ -80,6 +96,9 @@ func (m *Matcher) Match(r *recordline.Record, expected Position) (Verdict, Posit
 func (m *Matcher) passErasure(r *recordline.Record, match *storedRecord) {
 	key := string(r.Key)
 	e := m.stored.erasures[key]
+	if e.whole != nil && match.Offset == e.whole.offset {
+		m.markers[key] = originOf(r)
+	}
 	if match.Offset <= e.last {
 		m.matchedErased[key]++
 	}

@@ -26,6 +26,8 @@ func TestMatch(t *testing.T) {
 	marker := event(1, 9, `{"before":1,"erase":true}`, "m")
 	marker.Headers = append(marker.Headers,
 		record.Header{Key: []byte("ce_type"), Value: []byte("stela.stream.truncated")}, record.Header{Key: []byte("ce_source"), Value: []byte("/stela")})
+	laterMarker := marker
+	laterMarker.Offset = 2
 	plain, erased := lines{event(0, 5, "a")}, lines{event(0, 5, ""), marker}
 	for name, test := range map[string]struct {
 		topic, input lines
@@ -38,16 +40,20 @@ func TestMatch(t *testing.T) {
 		"reused id":              {lines{event(0, 5, "a", "1")}, lines{event(-1, 5, "b", "1")}, []Verdict{ReusedID}},
 		"erased, by id":          {lines{event(0, 5, "", "1")}, lines{event(-1, 6, "a", "1"), event(-1, 1, "b", "2")}, []Verdict{Present, Missing}},
 		"erased, id stripped":    {lines{event(0, 5, "", "1")}, lines{event(0, 99, "a")}, []Verdict{MaybeErased}},
-		"erased, by origin":      {erased, lines{event(0, 5, "a"), event(1, 5, "b")}, []Verdict{Present, Missing}},
+		"erased, by origin":      {erased, lines{event(0, 5, "a"), event(1, 9, "b")}, []Verdict{Present, Missing}},
 		"erased, dated later":    {erased, lines{event(0, 99, "a"), event(-1, 99, "a")}, []Verdict{MaybeErased, MaybeErased}},
 		"around the marker":      {erased, lines{marker, event(0, 1, "a"), event(2, 1, "b")}, []Verdict{Present, MaybeErased, Missing}},
 		"before the last erased": {lines{event(0, 5, ""), event(1, 6, "")}, lines{event(0, 5, "a"), event(4, 6, "b")}, []Verdict{Present, MaybeErased}},
 		"shifted within a batch": {lines{event(0, 5, ""), event(1, 5, "")}, lines{event(1, 5, "a"), event(2, 5, "b")}, []Verdict{Present, MaybeErased}},
+		"lost before an erasure": {erased, lines{event(1, 8, "a", "1"), event(2, 9, "b", "2"), event(-1, 1, "c", "3")}, []Verdict{BeforeErasure, Missing, Missing}},
+		"backdated after it":     {erased, lines{marker, event(2, 1, "a", "1")}, []Verdict{Present, Missing}},
+		"partly erased":          {lines{event(0, 5, ""), event(1, 6, "a"), laterMarker}, lines{event(2, 7, "b", "1")}, []Verdict{Missing}},
 		"pending erasure":        {lines{plain[0], marker}, lines{event(0, 99, "a")}, []Verdict{MaybeErased}},
 	} {
 		s := Stored{EventStore: true, Renumbered: true, ErasedInSource: map[string]bool{"k": true}}
 		for i := range test.topic {
 			s.Add(&test.topic[i])
+			s.AddVersion(&test.topic[i], int64(i))
 		}
 		m, got := s.NewMatcher(), []Verdict(nil)
 		for _, r := range test.input {

@@ -3,6 +3,8 @@
 // Identity decides. A line is identified by its event id, or as a copy by the offset that it was read
 // from. A line with neither is new, whatever it contains. The exception is a stream with an erasure: there
 // a line must prove that it is not an erased event, by an id or by following those events in its source.
+// An erasure of a whole stream also covers the older events that the topic never had, such as those that a
+// failover has lost.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package copies
@@ -44,6 +46,12 @@ type erasure struct {
 	last  int64 // the offset of the newest, or -1 if they are only announced
 	count int64 // how many there are at least
 	added int64 // how many of them are in Stored.records
+	// whole is the newest marker that has erased all events before it, or nil.
+	whole *wholeErasure
+}
+
+type wholeErasure struct {
+	offset, timestamp int64
 }
 
 type storedRecord struct {
@@ -112,6 +120,14 @@ func (s *Stored) Add(r *recordline.Record) {
 	}
 }
 
+// AddVersion notes the version of an event in the topic. Only that of a marker matters, because it tells
+// whether the whole stream was erased.
+func (s *Stored) AddVersion(r *recordline.Record, version int64) {
+	if m, ok := r.Marker(); ok && m.Erase && m.Before == version {
+		s.erasureOf(r.Key).whole = &wholeErasure{r.Offset, r.Timestamp}
+	}
+}
+
 // AddErasure notes that a number of a stream's events, up to and including an offset, are erased or about to be.
 func (s *Stored) AddErasure(key []byte, last, count int64) {
 	e := s.erasureOf(key)
@@ -139,12 +155,13 @@ type Verdict int
 
 // The verdicts.
 const (
-	Missing      Verdict = iota // The topic lacks the line.
-	Present                     // The topic has the line, or has erased it.
-	ReusedID                    // The topic has an event with the line's id, and with another type or value.
-	MaybeErased                 // Storing the line might undo an erasure.
-	MaybePresent                // The topic has the same bytes elsewhere, and may have replaced their time. It needs Renumbered.
-	Displaced                   // Another record is where the line should be. Only At returns it.
+	Missing       Verdict = iota // The topic lacks the line.
+	Present                      // The topic has the line, or has erased it.
+	ReusedID                     // The topic has an event with the line's id, and with another type or value.
+	MaybeErased                  // Storing the line might undo an erasure.
+	BeforeErasure                // The topic lacks the line, and its whole stream was erased after the line's time.
+	MaybePresent                 // The topic has the same bytes elsewhere, and may have replaced their time. It needs Renumbered.
+	Displaced                    // Another record is where the line should be. Only At returns it.
 )
 
 // At compares a line with the record at one position.

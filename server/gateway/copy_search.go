@@ -23,9 +23,10 @@ type copySearch struct {
 	indexes   []int         // of the partition's records in the upload
 	end       record.Offset // The search ignores the records from here on.
 
-	expected   map[int]record.Offset // by index: where to look first for each copy, or -1
-	candidates []record.Offset       // where they may be
-	next       map[string]int64      // by key: the version after the stream's newest
+	expected   map[int]record.Offset   // by index: where to look first for each copy, or -1
+	candidates []record.Offset         // where they may be
+	next       map[string]int64        // by key: the version after the stream's newest
+	firstKept  map[record.Offset]int64 // the versions of the candidates that directly follow erased events
 	found      copies.Stored
 }
 
@@ -33,7 +34,7 @@ func (c *copySearch) run(ctx context.Context) error {
 	if err := subscription.AwaitOffset(ctx, c.replica, c.partition, c.end); err != nil {
 		return fmt.Errorf("%w: %w", apierr.ErrLeaderNotAvailable, err)
 	}
-	c.expected, c.next = map[int]record.Offset{}, map[string]int64{}
+	c.expected, c.next, c.firstKept = map[int]record.Offset{}, map[string]int64{}, map[record.Offset]int64{}
 	c.found = copies.Stored{EventStore: true, SetsTimes: c.topic.Options.LogAppendTime}
 	if err := c.findCandidates(ctx); err != nil {
 		return err
@@ -79,6 +80,9 @@ func (c *copySearch) findCandidates(ctx context.Context) error {
 		if err := c.searchIndex(ctx, key, ids); err != nil {
 			return err
 		}
+		if err := c.searchFirstKept([]byte(key)); err != nil {
+			return err
+		}
 	}
 	for key := range withoutID {
 		if err := c.searchErased(ctx, []byte(key)); err != nil {
@@ -102,7 +106,11 @@ func (c *copySearch) readCandidates(ctx context.Context) error {
 		}
 		err := c.replica.Scan(ctx, c.partition, left[0], left[n-1]+1, func(e *subscription.Event) bool {
 			if _, wanted := slices.BinarySearch(left[:n], e.Offset); wanted {
-				c.found.Add(new(lineOf(e)))
+				line := lineOf(e)
+				c.found.Add(&line)
+				if version, ok := c.firstKept[e.Offset]; ok {
+					c.found.AddVersion(&line, version)
+				}
 			}
 			return ctx.Err() == nil
 		})
@@ -135,6 +143,20 @@ func (c *copySearch) searchErased(ctx context.Context, key []byte) error {
 		}
 	}
 	return nil
+}
+
+// searchFirstKept makes the event after a stream's erased ones a candidate. It is the erasure's marker if
+// the whole stream was erased.
+func (c *copySearch) searchFirstKept(key []byte) error {
+	_, erased, err := c.replica.StreamStart(c.partition, key)
+	if err != nil || erased == 0 {
+		return err
+	}
+	versions, err := c.replica.Versions(c.partition, key, erased, 1, false)
+	for _, v := range versions {
+		c.firstKept[v.Offset], c.candidates = v.Version, append(c.candidates, v.Offset)
+	}
+	return err
 }
 
 // searchIndex finds the events of a stream that have one of the ids, until ctx ends.
@@ -185,6 +207,8 @@ func (c *copySearch) match() error {
 		case c.stored[i] != nil:
 		case verdict == copies.MaybeErased:
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
+		case verdict == copies.BeforeErasure:
+			return badRequest("record %d is from before the erasure of its stream; leave it out, or use 'stela topic import --append --skip-erased'", i+1)
 		case verdict != copies.Missing:
 			c.stored[i] = &storedAt{at.Partition, at.Offset}
 		}

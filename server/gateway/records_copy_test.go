@@ -213,6 +213,26 @@ func TestUploadsRefuseErasedEventsThatLackTheirIDs(t *testing.T) {
 	})
 }
 
+func TestUploadsRefuseLostEventsOfAnErasedStream(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a")
+		lost := func(key string, at time.Time) string {
+			return fmt.Sprintf(`{"key":%q,"value":"secret","partition":0,"offset":7,"timestamp":%d,"headers":{"ce_id":"lost"}}`, key, at.UnixMilli())
+		}
+		n.upload(201, "a", `{"key":"ann","value":"1"}`+"\n"+`{"key":"bob","value":"1"}`+"\n"+`{"key":"bob","value":"2"}`)
+		written := time.Now()
+		time.Sleep(time.Minute)
+		n.call(202, "DELETE", "/v1/topics/a/streams/ann?before=end&erase=true", "")
+		n.call(202, "DELETE", "/v1/topics/a/streams/bob?before=1&erase=true", "")
+		for range 2 { // The erasure is first pending, and then done.
+			n.upload(400, "a", lost("ann", written))
+			time.Sleep(time.Minute)
+		}
+		n.upload(201, "a", lost("bob", written))
+		n.upload(201, "a", lost("ann", time.Now()))
+	})
+}
+
 // A copy by way of a Kafka consumer has the erased events, but its markers only truncate.
 func TestUploadsRefuseEventsErasedInTheOriginal(t *testing.T) {
 	withNode(t, func(n *node) {

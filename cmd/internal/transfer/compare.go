@@ -26,6 +26,8 @@ type comparison struct {
 	matcher *copies.Matcher
 	written map[string]bool  // the keys of a compacted topic that get a record
 	skipped map[string]int64 // by key: the lines that may be erased events
+	// isSkipped says that the present line is one of those.
+	isSkipped bool
 
 	present, removed int64
 }
@@ -43,13 +45,22 @@ func (j *job) loadTarget(ctx context.Context) error {
 		j.newer = map[string]int64{}
 	}
 	j.stored = copies.Stored{EventStore: j.isEventStore, SetsTimes: j.target.effective.setsTimes(), Renumbered: true, ErasedInSource: j.survey.erased}
-	read := int64(0)
+	read, partition := int64(0), int32(0)
+	versions := map[string]int64{} // of the next events, in the present partition
 	j.Progress("reading what the topic has", 0, 0)
 	return j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
 		read += sizeOf(r)
 		j.Progress("reading what the topic has", read, 0)
 		j.stored.Add(r)
 		j.counts[r.Partition]++
+		if j.Append && j.isEventStore && r.Key != nil {
+			if r.Partition != partition {
+				partition = r.Partition
+				clear(versions)
+			}
+			j.stored.AddVersion(r, versions[string(r.Key)])
+			versions[string(r.Key)]++
+		}
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
 		}
@@ -98,7 +109,7 @@ func (j *job) compare(ctx context.Context, step string, visit func(r *recordline
 			err = r.CheckVersion(j.lengths[string(r.Key)] + added[string(r.Key)])
 			added[string(r.Key)]++
 		}
-		if err != nil {
+		if err != nil || c.isSkipped && r.Truncates() { // A marker that is left out must have no effect.
 			return err
 		}
 		return visit(r, partition, isMissing)
@@ -140,7 +151,7 @@ func (c *comparison) lacksInPlace(r *recordline.Record, partition int32) (bool, 
 		c.present, c.unproven[partition] = c.present+1, verdict == copies.MaybeErased
 	case copies.ReusedID:
 		return false, c.reusedID(r, at)
-	case copies.Displaced, copies.MaybePresent:
+	case copies.Displaced, copies.MaybePresent, copies.BeforeErasure:
 		return false, otherRecords("topic %s has another record at offset %d of partition %d", c.Topic, at.Offset, partition)
 	}
 	return false, nil
@@ -151,7 +162,9 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) (bool,
 	if c.written[string(r.Key)] {
 		return true, nil
 	}
-	switch verdict, at := c.matcher.Match(r, copies.Position{Partition: partition, Offset: r.Offset}); {
+	verdict, at := c.matcher.Match(r, copies.Position{Partition: partition, Offset: r.Offset})
+	c.isSkipped = c.SkipErased && (verdict == copies.MaybeErased || verdict == copies.BeforeErasure)
+	switch {
 	case verdict == copies.Present, verdict == copies.MaybePresent && c.SkipEqual:
 		c.present++
 		return false, nil
@@ -160,9 +173,12 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) (bool,
 			"add --skip-equal if you are repeating this import, or else give the topic message.timestamp.type=CreateTime during it")
 	case verdict == copies.ReusedID:
 		return false, c.reusedID(r, at)
-	case verdict == copies.MaybeErased && c.SkipErased:
+	case c.isSkipped:
 		c.skipped[string(r.Key)]++
 		return false, nil
+	case verdict == copies.BeforeErasure:
+		return false, command.WithHint(fmt.Errorf("stream %.100q was erased, and the input has an event from before that erasure, so nothing was imported", r.Key),
+			"leave such events out with --skip-erased")
 	case verdict == copies.MaybeErased:
 		return false, command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
 			"give it the header ce_id if it is new, or leave such records out with --skip-erased")
