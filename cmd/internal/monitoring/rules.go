@@ -43,7 +43,7 @@ func Alerts() []Alert {
 			"The health report has named {{ $labels.problem }} for a day.", askHealth,
 		},
 		{
-			"StelaNoController", "(" + clusters + " unless on (job) stela_cluster_brokers) or absent(stela_cluster_brokers)", "1m", true,
+			"StelaNoController", "(" + clusters + " unless on (job) stela_cluster_brokers) or on () absent(stela_cluster_brokers)", "1m", true,
 			"No node leads the metadata, or Prometheus reaches none.", "Start the missing nodes, and check the scrape config.",
 		},
 		{

@@ -92,7 +92,7 @@ func testSlowAlerts(t *testing.T) {
 		}
 		for count, at := range []string{test.quiet, test.firing} {
 			checks = append(checks, object{
-				"expr":      fmt.Sprintf(`count(ALERTS{alertname=%q, alertstate="firing", job="j"}) or vector(0)`, test.alert),
+				"expr":      fmt.Sprintf(`count(ALERTS{alertname=%q, alertstate="firing", job=~"j|"}) or vector(0)`, test.alert),
 				"eval_time": at, "exp_samples": []object{{"labels": "{}", "value": count}},
 			})
 		}
