@@ -29,6 +29,7 @@ func TestDenialsNameThePermission(t *testing.T) {
 	admin.env["STELA_CERTS"], user.env["STELA_CERTS"], user.env["STELA_PASSWORD"] = private, dir, "a-long-password"
 	admin.expect(0, "", "topic create ledger -p 1 -c eventstore.enable=true")
 	admin.expect(0, "", "queue create q --topic ledger")
+	admin.expect(0, "", "cluster config set schema.registry.enable=true")
 	hint := regexp.MustCompile(`'stela (acl allow [^']*)'`)
 	for i, line := range []string{
 		"topic create t -p 1", "produce t", "topic describe t", "consume t --from-beginning --exit", "replay t",
@@ -36,6 +37,8 @@ func TestDenialsNameThePermission(t *testing.T) {
 		"backup create " + dir + "/backup", "tier verify", "cluster health", "topic restore t --as copy --from " + dir + "/backup",
 		"topic export t " + dir + "/export", "topic import imported " + dir + "/export",
 		"topic alter t -p 2 -c retention.ms=86400000", "topic trim t --before end --yes", "topic delete t",
+		"schema register t-value " + admin.write("t.avsc", orderSchema), "schema show t-value", "schema compatibility t-value --set NONE",
+		"schema compatibility --global --set FULL", "schema delete t-value",
 		"acl list", "acl allow bob read --topic t", "user list", "quota list", "cluster config get", "cluster config set log.retention.ms=86400000",
 	} {
 		name := fmt.Sprint("user", i)

@@ -14,7 +14,7 @@ func groupCommands(root *cobra.Command) {
 		cmd.GroupID = other
 	}
 	for _, group := range []struct{ title, names string }{
-		{"Everyday Commands:", "demo serve topic produce consume group stream queue"},
+		{"Everyday Commands:", "demo serve topic produce consume group stream queue schema"},
 		{"Cluster Commands:", "cluster context backup restore tier link"},
 		{"Security Commands:", "cert user acl quota"},
 		{"Troubleshooting Commands:", "debug dump recover salvage"},

@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/offlinecmd"
 	"github.com/stela-db/stela/cmd/internal/queuecmd"
 	"github.com/stela-db/stela/cmd/internal/recordcmd"
+	"github.com/stela-db/stela/cmd/internal/schemacmd"
 	"github.com/stela-db/stela/cmd/internal/scriptscmd"
 	"github.com/stela-db/stela/cmd/internal/securitycmd"
 	"github.com/stela-db/stela/cmd/internal/servecmd"
@@ -95,7 +96,7 @@ credentials of a cluster under a name.`,
 		streamcmd.New(g), recordcmd.NewReplay(g), offlinecmd.NewDump(g), offlinecmd.NewRecover(g), backupcmd.NewBackup(g), backupcmd.NewRestore(g), backupcmd.NewTier(g),
 		securitycmd.NewCert(g), securitycmd.NewUser(g), securitycmd.NewACL(g), securitycmd.NewQuota(g), newGenerate(g), scriptscmd.New(g), newVersion(g),
 	)
-	root.AddCommand(contextcmd.New(g), debugcmd.New(g), linkcmd.New(g), offlinecmd.NewSalvage(g), servecmd.NewReady(g))
+	root.AddCommand(contextcmd.New(g), debugcmd.New(g), linkcmd.New(g), offlinecmd.NewSalvage(g), servecmd.NewReady(g), schemacmd.New(g))
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host", "produce --key")
@@ -113,6 +114,8 @@ credentials of a cluster under a name.`,
 		"backup forget --yes", "backup forget --delete", "backup forget --with-erased", "backup forget --with-slices")
 	command.KeepOnCommandLine(root, "link run --skip-lost", "link promote --all", "link promote --force", "link cancel --all", "link cancel --yes")
 	command.KeepOnCommandLine(root, "recover --lift-fence", "recover --set-aside", "recover --skip-unresolved", "restore --skip-unresolved", "salvage --set-aside", "salvage --successor")
+	command.KeepOnCommandLine(root, "schema delete --permanent", "schema delete --yes", "schema show --id", "schema register --type", "schema check --type",
+		"schema register --reference", "schema compatibility --set", "schema compatibility --reset", "schema compatibility --global")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	habits.Suggest(root)
 	command.CheckArguments(root)

@@ -176,7 +176,10 @@ func (r *Registry) listSchemas(q *Request) (any, error) {
 	}
 	bodies, size := make([]*schemaBody, len(found)), 0
 	for i, v := range found {
-		if bodies[i], size = v.body(), size+len(v.Text); size > maxListedBytes {
+		if bodies[i] = v.body(); q.flag("omitText") { // Confluent's registry lacks this parameter.
+			bodies[i].content = content{Type: v.Type}
+		}
+		if size += len(bodies[i].Text); size > maxListedBytes {
 			return nil, errorf(http.StatusBadRequest, "the schemas have more than %d MiB; ask for pages with limit=%d and offset", maxListedBytes>>20, i)
 		}
 	}

@@ -72,15 +72,23 @@ func (a *NodeAPI) Do(request *http.Request) (*http.Response, error) {
 		return response, err
 	}
 	defer response.Body.Close()
+	return nil, fmt.Errorf("ask %s for %s: %w", request.URL.Host, request.URL.RequestURI(), statusError(response))
+}
+
+// statusError reads a problem document, or an error of the schema registry.
+func statusError(response *http.Response) *client.StatusError {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxDocumentBytes)) // The status remains.
-	var problem struct{ Type, Title, Detail string }
+	var problem struct {
+		Type, Title, Detail, Message string
+		Code                         json.Number `json:"error_code"`
+	}
 	if json.Unmarshal(body, &problem) != nil {
 		problem.Detail = string(body[:min(len(body), localcluster.MaxReasonBytes)])
 	}
-	return nil, fmt.Errorf("ask %s for %s: %w", request.URL.Host, request.URL.RequestURI(), &client.StatusError{
-		Status: response.StatusCode, Kind: strings.TrimPrefix(problem.Type, "urn:stela:problem:"),
-		Title: cmp.Or(problem.Title, http.StatusText(response.StatusCode)), Detail: problem.Detail,
-	})
+	return &client.StatusError{
+		Status: response.StatusCode, Kind: cmp.Or(strings.TrimPrefix(problem.Type, "urn:stela:problem:"), string(problem.Code)),
+		Title: cmp.Or(problem.Title, http.StatusText(response.StatusCode)), Detail: cmp.Or(problem.Detail, problem.Message),
+	}
 }
 
 // SendToAny is like send, and tries the named nodes until one gives a response that the others would repeat.

@@ -54,7 +54,8 @@ it prints. The output includes records of open and aborted transactions, unless
 --isolation-level is read_committed. --tail counts offsets, so it prints fewer
 records if transactions or compaction have left gaps.
 
-With --schema-registry, Avro, Protobuf and JSON Schema records appear as JSON.
+Avro, Protobuf and JSON Schema records appear as JSON if the cluster's schema
+registry is on, or if --schema-registry names another one.
 
 Format: ` + FormatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit
@@ -83,7 +84,7 @@ Format: ` + FormatHelp + `.`,
 	flags.BoolVar(&c.exit, "exit", false, "exit after the records that existed when the command started")
 	flags.StringVar(&c.isolation, "isolation-level", "read_uncommitted", "read_uncommitted, or read_committed to leave out aborted and open transactions")
 	c.registry.Add(flags)
-	flags.BoolVar(&c.raw, "raw", false, "print the stored bytes although --schema-registry is set")
+	flags.BoolVar(&c.raw, "raw", false, "print the stored bytes, also of records that have a schema")
 	return cmd
 }
 
@@ -103,11 +104,11 @@ func (c *consume) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	registry, err := c.startDecoding(ctx)
+	stopDecoding, err := c.startDecoding(ctx)
 	if err != nil {
 		return err
 	}
-	defer registry.Close()
+	defer stopDecoding()
 	c.out = bufio.NewWriterSize(c.Out, 64<<10)
 	command.SurviveClosedOutput()
 	err = c.read(ctx, from)

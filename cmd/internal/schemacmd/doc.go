@@ -1,0 +1,2 @@
+// Package schemacmd has the command 'stela schema', which manages the built-in schema registry.
+package schemacmd
