@@ -64,6 +64,10 @@ async function fill() {
   await cluster.stela(['queue', 'create', 'fraud-checks', '--topic', 'page-views', '--from', 'end']);
   for (const user of ['alice', 'billing']) await secured.addUser(user);
   await secured.api('POST', '/topics', { name: 'invoices' });
+  await secured.stela(['cluster', 'config', 'set', 'schema.registry.enable=true']);
+  const schemas = fileURLToPath(new URL('../serializers/schemas', import.meta.url));
+  await secured.stela(['schema', 'register', 'shop.Customer', `${schemas}/customer.avsc`]);
+  await secured.stela(['schema', 'register', 'orders-value', `${schemas}/order.avsc`, '--reference', 'shop.Customer']);
   await secured.stela(['acl', 'allow', 'billing', 'read', '--topic', 'invoices', '--group', 'billing']);
   await secured.stela(['acl', 'allow', 'alice', 'read', '--topic', 'shop-*']);
   await secured.stela(['acl', 'deny', 'alice', 'read', '--topic', 'shop-cards']);
@@ -95,6 +99,8 @@ const shots = [
   { name: 'stream', url: `${open}/stream?topic=order-events&key=order-1042`, published: ['dark'], prepare: (tab) => tab.expand('order.placed') },
   { name: 'story', url: `${open}/story?id=order-1042`, published: ['light'], height: 960 },
   { name: 'transactions', url: `${open}/transactions`, published: ['light'], height: 440 },
+  { name: 'schemas', url: `${secure}/schemas` },
+  { name: 'subject', url: `${secure}/subject?name=orders-value` },
   { name: 'login', url: secure },
   { name: 'users', url: `${secure}/access` },
   { name: 'acls', url: `${secure}/access?tab=acls` },

@@ -10,7 +10,7 @@ import { badge, notice } from './widgets.js';
 
 /** @import { Contents, Decoded, RecordsPage } from './types.js' */
 
-const formatNames = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
+export const formatNames = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const maxStoryId = 1000;
 
 /**

@@ -272,3 +272,18 @@ export interface Explanation {
   reason: string;
   acls: ACL[];
 }
+
+export interface SchemaReference {
+  name: string;
+  subject: string;
+  version: number;
+}
+
+export interface SchemaVersion {
+  subject: string;
+  version: number;
+  id: number;
+  schemaType?: 'AVRO' | 'PROTOBUF' | 'JSON';
+  references?: SchemaReference[];
+  schema: string;
+}
