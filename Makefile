@@ -24,6 +24,7 @@ MODULES   := . examples tests/clients bench/peers
 SCRIPTS   := $(wildcard .ci/*) tests/clients/install tests/devnode/with-podman tests/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
 WEB       := tests/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
+CLIENTS   := $${STELA_CLIENTS:-$$HOME/.cache/stela-clients}
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
 
 # GOTEST NAME ARGUMENTS runs `go test` and keeps each test's result in test-results/. The tests
@@ -173,7 +174,7 @@ $(WEB)/node_modules: $(WEB)/package-lock.json
 
 .PHONY: lint-web
 lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the pages and their tests (needs Node.js)
-	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/console services/gateway
+	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/console services/gateway tests/serializers/javascript
 	$(WEB)/node_modules/.bin/tsc --project $(WEB)
 
 .PHONY: tidy
@@ -204,7 +205,7 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := tests/serializers/check.py tests/openapi/generated.py tests/clients/librdkafka/consume.py tests/clients/librdkafka/share_remote.py \
+PYTHON_TESTS := $(wildcard tests/serializers/*.py) tests/openapi/generated.py tests/clients/librdkafka/consume.py tests/clients/librdkafka/share_remote.py \
 	tests/clients/kafka-python/pinned.py $(wildcard tests/clients/*/rack.py)
 
 client/typescript/node_modules: client/typescript/package-lock.json
@@ -225,7 +226,7 @@ lint-clients: client/typescript/node_modules client/python/.venv/installed clien
 	cd client/typescript && npx eslint . && npx tsc --strict
 	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
 	client/python/.venv/bin/ruff check $(PYTHON_TESTS)
-	client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
+	MYPYPATH=tests/serializers client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript, Python and Java on three processes; FULL=1 for the long runs
@@ -237,12 +238,9 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 ##@ Searching for new bugs (the results vary from run to run)
 
-NO_REGISTRY := LEFT OUT: make schemas, which needs SCHEMA_REGISTRY=URL. Decoding was tested without a real registry.
-
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@$(if $(SCHEMA_REGISTRY),,trap 'echo "$(NO_REGISTRY)"' EXIT;) \
-	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages containers chart
+	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot schemas packages containers chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -292,12 +290,15 @@ sim-regions: ## simulate regions under faults and take-overs, each with new seed
 	@$(MAKE) sim FAULTS=regions-load SEEDS=1-8
 	@$(MAKE) sim FAULTS=regions-calm SEEDS=1-4
 
+# The gate leaves out these programs' linters that need the clients, which take minutes to install and compile.
 .PHONY: schemas
-schemas: ## decode records of Confluent's serializers with the running registry at SCHEMA_REGISTRY=URL; RECORD=1 renews the fixtures
-	$(if $(SCHEMA_REGISTRY),,$(error start a schema registry for tests, and add its address, as in SCHEMA_REGISTRY=http://localhost:8081))
+schemas: $(WEB)/node_modules ## test the schema registry of three secured nodes with the serializers for Python, Go, JavaScript and Java (needs a C compiler)
 	@.ci/build stela
 	@tests/clients/install serializers
-	@"$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/serializers/bin/python3" -B tests/serializers/check.py $(if $(RECORD),--record)
+	cd tests/serializers/go && export CGO_ENABLED=1 && $(GO) mod tidy -diff && $(GO) build -o '$(CURDIR)/bin/serializers' . && $(LINT) run $(CONFIG) --allow-serial-runners
+	$(WEB)/node_modules/.bin/tsc --project tests/serializers/javascript
+	javac -Xlint:all,-path -Werror -proc:none -d bin/flink -cp "$(CLIENTS)/flink/lib/*" tests/serializers/java/Flink.java
+	"$(CLIENTS)/serializers/bin/python3" -B tests/serializers/check.py
 
 .PHONY: avro
 avro: ## compare the registry's verdicts on 5,000 pairs of Avro schemas with Java's, as a part of `make clients` (needs Java and Maven)
@@ -345,7 +346,7 @@ containers: build ## run the image and compose.yaml under Podman, and the fixtur
 chart: ## run the Helm chart's pods as processes under Kubernetes' control plane (needs root and micromamba)
 	@.ci/build stela
 	@tests/clients/install kubernetes
-	STELA_KUBERNETES="$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/kubernetes/env/bin" STELA_TEST_PROGRAMS='$(CURDIR)/bin' \
+	STELA_KUBERNETES="$(CLIENTS)/kubernetes/env/bin" STELA_TEST_PROGRAMS='$(CURDIR)/bin' \
 		$(SIM) -vet=off ./tests/charttest
 
 .PHONY: mutants

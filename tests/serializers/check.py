@@ -1,242 +1,145 @@
-"""Checks a node and `stela consume` against a running schema registry and Confluent's serializers.
+"""Checks the registry of three secured nodes with third-party clients. Arguments select the clients.
 
-The check registers schemas and leaves them there, so use a registry that serves only tests. With --record,
-the registry's responses and the records become the fixtures of the Go tests. It needs Python 3.11.
+Each client writes an order in each format that it supports, as a user with the ACLs that the manual gives it. The
+records go through Kafka. Every client then reads the records of all clients through another node, as a user who may
+only read. So do the nodes and `stela consume`.
 
-SCHEMA_REGISTRY is the URL. SCHEMA_REGISTRY_LOGIN (USER:PASSWORD) and SCHEMA_REGISTRY_CA (a file) are optional.
+A client is a program whose last argument is `write` or `read`. It runs in the directory schemas, with the variables
+REGISTRY, LOGIN, PASSWORD, CA and DESCRIPTORS, which is order.proto as a set of descriptors.
+
+- `write` prints a line `TOPIC,VALUE,HEADER` for each record, with the last two in base64. The topic is CLIENT-FORMAT, or
+  CLIENT-FORMAT-header if a header names the schema. It also tries its calls for compatibility and deletion.
+- `read` takes such lines, and prints `TOPIC,ID,NAME OF THE CUSTOMER` for each.
 """
 
 import base64
-import importlib
 import json
 import os
-import socket
-import ssl
-import subprocess
 import sys
 import sysconfig
-import tempfile
-import time
-import urllib.parse
-import urllib.request
-from collections.abc import Callable
 from contextlib import ExitStack
-from datetime import UTC, datetime
-from decimal import Decimal
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from confluent_kafka import Producer
-from confluent_kafka.schema_registry import SchemaRegistryClient
-from confluent_kafka.schema_registry.avro import AvroSerializer
-from confluent_kafka.schema_registry.json_schema import JSONSerializer
-from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
-from confluent_kafka.serialization import SerializationContext
+from cluster import PASSWORD, Cluster, run
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from decoding import check_decoding
 
 HERE = Path(__file__).resolve().parent
-STELA = str(HERE.parents[1] / "bin/stela")
-FIXTURES = HERE.parents[1] / "internal/testkit/testregistry/testdata/karapace.json"
-URL = os.environ["SCHEMA_REGISTRY"].rstrip("/")
-LOGIN = os.environ.get("SCHEMA_REGISTRY_LOGIN", "")
-CA = os.environ.get("SCHEMA_REGISTRY_CA", "")
-ID = 2**53 + 1
-WHEN = datetime(2024, 2, 29, 12, 30, 1, 123456, UTC)
-UUID = "0b7e1c3a-5f0d-4b8e-9c57-2f6d1a9e4c10"
-
-# A serializer, its input, and what Stela must show.
-Part = tuple[Any, Any, Any]
+PROGRAMS = HERE.parents[1] / "bin"
+SCHEMAS = HERE / "schemas"
+INSTALLED = Path(os.environ.get("STELA_CLIENTS", Path.home() / ".cache/stela-clients"))
+HEADER = "__value_schema_id"
+FORMATS = {"avro", "json", "protobuf"}
+WITH_HEADERS = FORMATS | {name + "-header" for name in FORMATS}
+# The subjects to which the schemas of orders refer. Serializers register the import of order.proto themselves.
+REFERENCES = {"shop.Customer": "customer.avsc", "customer.json": "customer.json"}
 
 
-def avro_parts(registry: Any) -> tuple[Part, Part]:
-    def logical(base: str, name: str, **more: int) -> dict[str, Any]:
-        return {"type": base, "logicalType": name, **more}
+@dataclass
+class Client:
+    name: str
+    command: list[str | Path]
+    formats: set[str]
 
-    customer = {"type": "record", "name": "Customer", "fields": [{"name": "name", "type": "string"}]}
-    fields: dict[str, tuple[Any, Any, Any]] = {
-        "id": ("long", ID, ID),
-        "least": ("long", -(2**63), -(2**63)),
-        "customer": (customer, {"name": "Zoë"}, {"name": "Zoë"}),
-        "payer": (["null", "Customer"], {"name": "<b>"}, {"name": "<b>"}),
-        "note": (["null", "string"], None, None),
-        "state": ({"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]}, "PAID", "PAID"),
-        "gift": ("boolean", True, True),
-        "ratio": ("float", 0.1, 0.1),
-        "weights": ({"type": "array", "items": "double"}, [1.5, float("nan")], [1.5, "NaN"]),
-        "stock": ({"type": "map", "values": "int"}, {"a": -1}, {"a": -1}),
-        "voucher": ({"type": "fixed", "name": "Voucher", "size": 2}, b"\xff\x00", "/wA="),
-        "total": (logical("bytes", "decimal", precision=9, scale=2), Decimal("-12.05"), -12.05),
-        "day": (logical("int", "date"), WHEN.date(), "2024-02-29"),
-        "clock": (logical("long", "time-micros"), WHEN.time(), "12:30:01.123456"),
-        "at": (logical("long", "timestamp-millis"), WHEN, "2024-02-29T12:30:01.123Z"),
-        "local": (logical("long", "local-timestamp-micros"), WHEN, "2024-02-29T12:30:01.123456"),
-        "trace": (logical("string", "uuid"), UUID, UUID),
-    }
-    types = [{"name": name, "type": field[0]} for name, field in fields.items()]
-    schema = json.dumps({"type": "record", "name": "Order", "namespace": "shop", "fields": types})
-    given, shown = ({name: field[i] for name, field in fields.items()} for i in (1, 2))
-    return (AvroSerializer(registry, '"string"'), "order-1", "order-1"), (AvroSerializer(registry, schema), given, shown)
+    def run(self, cluster: Cluster, action: str, node: int, user: str, stdin: str = "") -> list[str]:
+        variables = {"REGISTRY": cluster.registry(node), "LOGIN": user, "PASSWORD": PASSWORD, "CA": cluster.ca}
+        variables |= {"DESCRIPTORS": str(cluster.work / "descriptors"), "PYTHONPATH": str(cluster.work)}
+        return run(*self.command, action, stdin=stdin, cwd=SCHEMAS, env={**os.environ, **variables}).splitlines()
+
+    def reads(self, topic: str) -> bool:
+        writer, _, kind = topic.partition("-")
+        if self.name == "kafkajs" and topic in ("go-json", "javascript-json"):
+            return False  # Their schemas are of draft 2020-12, which its default validator does not know.
+        # The client for KafkaJS leaves out the message indexes, so its Protobuf records are not in Confluent's format.
+        return kind in self.formats and (kind != "protobuf" or (writer == "kafkajs") == (self.name == "kafkajs"))
 
 
-def protobuf_parts(registry: Any, work: Path) -> tuple[Part, Part]:
-    paths = [f"-I{HERE}", f"-I{sysconfig.get_path('purelib')}", f"--python_out={work}"]
-    subprocess.run([sys.executable, "-m", "grpc_tools.protoc", *paths, "customer.proto", "order.proto"], check=True)
-    sys.path.append(str(work))
-    module = importlib.import_module("order_pb2")
-    shown: dict[str, Any] = {
-        "id": ID,
-        "serial": 2**64 - 1,
-        "customer": {"name": "Zoë"},
-        "state": "NEW",
-        "placed_at": WHEN,
-        "stock": {"a": -1, "b": 2},
-        "weights": [1.5],
-        "total": {"currency_code": "EUR", "units": 12, "nanos": 0},
-    }
-    order = module.Order(**shown, voucher=b"\xff\x00")
-    order.extra.Pack(order.customer)
-    extra = {"@type": "type.googleapis.com/shop.Customer", "value": {"name": "Zoë"}}
-    shown.update(placed_at="2024-02-29T12:30:01.123456Z", extra=extra, voucher="/wA=")
-    key = ProtobufSerializer(module.Keys.Key, registry), module.Keys.Key(region="eu"), {"region": "eu"}
-    return key, (ProtobufSerializer(module.Order, registry), order, shown)
+CLIENTS = [
+    Client("python", [sys.executable, "-B", HERE / "client.py"], WITH_HEADERS),
+    Client("go", [PROGRAMS / "serializers", "go"], WITH_HEADERS),
+    Client("franz", [PROGRAMS / "serializers", "franz"], FORMATS),
+    Client("javascript", ["node", HERE / "javascript/confluent.js"], WITH_HEADERS),
+    Client("kafkajs", ["node", HERE / "javascript/kafkajs.js"], FORMATS),
+    Client("java", ["java", "-cp", f"{INSTALLED}/flink/lib/*:{PROGRAMS}/flink", "Flink"], {"avro"}),
+]
 
 
-def json_parts(registry: Any) -> tuple[Part, Part]:
-    key = JSONSerializer('{"title":"Key","type":"integer"}', registry)
-    value = JSONSerializer('{"title":"Order","type":"object"}', registry)
-    order = {"id": ID, "customer": {"name": "Zoë"}}
-    return (key, 7, 7), (value, order, order)
+def prepare(cluster: Cluster) -> None:
+    includes = [f"-I{SCHEMAS}", f"-I{sysconfig.get_path('purelib')}", "--include_imports"]
+    outputs = [f"--python_out={cluster.work}", f"--descriptor_set_out={cluster.work}/descriptors"]
+    run(sys.executable, "-m", "grpc_tools.protoc", *includes, *outputs, "customer.proto", "order.proto")
+    sys.path.append(str(cluster.work))
+    for subject, file in REFERENCES.items():
+        cluster.stela("schema", "register", subject, SCHEMAS / file)
+    references = ",".join(REFERENCES)
+    for name in (client.name for client in CLIENTS):
+        producing = [f"write --topic {name}-*,customer.proto", f"read --topic {references}"]
+        cluster.add_user(name, *producing, f"delete alter-configs --topic {name}-managed")
+    topics = ",".join(f"{client.name}-*" for client in CLIENTS)
+    cluster.add_user("reader", f"read --topic {topics},{references},customer.proto --group reader")
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
-def eventually(call: Callable[[], Any]) -> Any:
-    deadline = time.monotonic() + 90
-    while True:
-        try:
-            return call()
-        except OSError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.2)
-
-
-class Setup:
-    """A node that uses the registry, and exits when the stack is closed."""
-
-    def __init__(self, stack: ExitStack) -> None:
-        self.stack, self.work = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.broker, self.http = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
-        self.flags, self.client_config = ["--schema-registry", URL], {"url": URL}
-        if CA:
-            self.flags += ["--schema-registry-ca-file", str(Path(CA).resolve())]
-            self.client_config["ssl.ca.location"] = CA
-        if LOGIN:
-            user, _, password = LOGIN.partition(":")
-            self.flags += ["--schema-registry-user", user, "--schema-registry-password-file", self.write("password", password)]
-            self.client_config["basic.auth.user.info"] = LOGIN
-        try:
-            self.registry("/subjects")
-        except (OSError, ValueError) as error:
-            sys.exit(f"cannot list the registry's subjects: {error}; check SCHEMA_REGISTRY and its _LOGIN and _CA")
-        self.start([STELA, "serve", "--kafka", self.broker, "--http", self.http, "--log-level=error", *self.flags], self.work)
-        eventually(lambda: self.node("/v1/groups"))
-
-    def write(self, name: str, text: str) -> str:
-        (self.work / name).touch(0o600)
-        (self.work / name).write_text(text)
-        return str(self.work / name)
-
-    def start(self, command: list[str], directory: Path) -> None:
-        process = self.stack.enter_context(subprocess.Popen(command, cwd=directory))
-        self.stack.callback(process.kill)
-
-    def stela(self, *arguments: str) -> "subprocess.CompletedProcess[bytes]":
-        command = [STELA, *arguments, "-b", self.broker, "--http", self.http]
-        result = subprocess.run(command, capture_output=True, timeout=60, check=False)
-        assert result.returncode == 0, result
-        return result
-
-    def node(self, path: str, **query: str) -> Any:
-        with urllib.request.urlopen(f"http://{self.http}{path}?{urllib.parse.urlencode(query)}", timeout=30) as response:
-            return json.load(response)
-
-    def registry(self, path: str) -> Any:
-        request = urllib.request.Request(URL + path)
-        if LOGIN:
-            request.add_unredirected_header("Authorization", "Basic " + base64.b64encode(LOGIN.encode()).decode())
-        with urllib.request.urlopen(request, timeout=30, context=ssl.create_default_context(cafile=CA or None)) as response:
-            return json.load(response)
-
-
-def produce(setup: Setup) -> list[dict[str, str]]:
-    registry = SchemaRegistryClient(setup.client_config)
-    producer = Producer({"bootstrap.servers": setup.broker})
-    topics = {"avro": avro_parts(registry), "protobuf": protobuf_parts(registry, setup.work), "json": json_parts(registry)}
-    records = []
-    for topic, parts in topics.items():
-        record, data = {"topic": topic}, {}
-        for name, (serialize, given, shown) in zip(("key", "value"), parts, strict=True):
-            data[name] = serialize(given, SerializationContext(topic, name))
-            record[name] = base64.b64encode(data[name]).decode()
-            record[name + "JSON"] = json.dumps(shown, separators=(",", ":"), ensure_ascii=False)
-        producer.produce(topic, **data)
-        records.append(record)
+def produce(cluster: Cluster, user: str, lines: list[str]) -> list[str]:
+    """Writes the records, and returns their topics."""
+    records = [line.split(",") for line in lines]
+    topics = [topic for topic, _, _ in records]
+    cluster.stela("topic", "create", *topics, "-p", "1")
+    producer = Producer(cluster.kafka_config(user))
+    for topic, value, header in records:
+        producer.produce(topic, base64.b64decode(value), headers={HEADER: base64.b64decode(header)} if header else {})
     assert producer.flush(30) == 0
-    return records
+    return topics
 
 
-def save_fixtures(setup: Setup, records: list[dict[str, str]]) -> None:
-    responses = {}
-
-    def save(path: str) -> None:
-        responses[path] = setup.registry(urllib.parse.quote(path))
-        for reference in responses[path].get("references", []):
-            subject = urllib.parse.quote(reference["subject"], safe="")
-            target = f"/subjects/{subject}/versions/{reference['version']}"
-            responses[target] = setup.registry(target)
-
-    for data in (base64.b64decode(record[name]) for record in records for name in ("key", "value")):
-        path = f"/schemas/ids/{int.from_bytes(data[1:5], 'big')}"
-        save(path)
-        responses[path + "/versions"] = setup.registry(path + "/versions")
-    FIXTURES.write_text(json.dumps({"responses": responses, "records": records}, indent=1) + "\n")
+def consume(cluster: Cluster, topics: list[str]) -> dict[str, str]:
+    """Returns the line for the record of each topic."""
+    consumer = Consumer({**cluster.kafka_config("reader"), "group.id": "reader", "enable.auto.commit": False})
+    consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING) for topic in topics])
+    lines = {}
+    for record in consumer.consume(len(topics), 60):
+        assert record.error() is None, record.error()
+        parts = record.value(), dict(record.headers() or []).get(HEADER, b"")
+        lines[record.topic()] = ",".join([record.topic(), *(base64.b64encode(part).decode() for part in parts)])
+    consumer.close()
+    assert sorted(lines) == sorted(topics), lines
+    return lines
 
 
-def stored(line: dict[str, str], name: str) -> str:
-    return line.get(name + "Base64") or base64.b64encode(line[name].encode()).decode()
-
-
-def check_node(setup: Setup, record: dict[str, str]) -> None:
-    path = f"/v1/topics/{record['topic']}/records"
-    for query in ({"field": f"id={ID}"}, {"field": "customer.name=Zoë"}, {"text": "CUSTOMER"}, {}):
-        page = setup.node(path, **query)
-        assert len(page["records"]) == 1, page
-        for name in ("key", "value"):
-            assert page["records"][0][name + "Decoded"].get("text") == record[name + "JSON"], page
-            assert stored(page["records"][0], name) == record[name], page
-    assert setup.node(path, field=f"id={ID - 1}")["records"] == []
-
-
-def check_consume(setup: Setup, record: dict[str, str]) -> None:
-    result = setup.stela("consume", record["topic"], "--from-beginning", "--exit", "-f", "%k%v", *setup.flags)
-    assert result.stdout.decode() == record["keyJSON"] + record["valueJSON"], result
+def check_stela(cluster: Cluster, topic: str) -> None:
+    record = cluster.only_record(1, topic)
+    printed = cluster.stela("consume", topic, "--from-beginning", "--exit", "-f", "%v", user="reader")
+    assert record.get("valueDecoded", {}).get("text") == printed, (topic, record, printed)
+    order = json.loads(printed)
+    assert (order["id"], order["customer"]) == (7, {"name": "Zoë"}), (topic, order)
+    assert cluster.only_record(2, topic, field="customer.name=Zoë")["offset"] == 0, topic
 
 
 def main() -> None:
+    # The other clients refer to the import that Python registers.
+    clients = [client for client in CLIENTS if client.name in ("python", *sys.argv[1:]) or not sys.argv[1:]]
     with ExitStack() as stack:
-        setup = Setup(stack)
-        records = produce(setup)
-        if "--record" in sys.argv:
-            save_fixtures(setup, records)
-        for record in records:
-            check_node(setup, record)
-            check_consume(setup, record)
-            export = setup.stela("topic", "export", record["topic"]).stdout.splitlines()
-            assert stored(json.loads(export[1]), "value") == record["value"], export
-            print(f"ok: {record['topic']} is read, searched, consumed and exported")
+        cluster = Cluster(stack)
+        prepare(cluster)
+        topics = []
+        for client in clients:
+            written = produce(cluster, client.name, client.run(cluster, "write", 0, client.name))
+            assert set(written) == {f"{client.name}-{kind}" for kind in client.formats}, written
+            print(f"ok: {client.name} writes {', '.join(sorted(client.formats))}")
+            topics += written
+        lines = consume(cluster, topics)
+        for i, client in enumerate(clients):
+            wanted = [topic for topic in topics if client.reads(topic)]
+            read = client.run(cluster, "read", 1 + i % 2, "reader", "".join(lines[topic] + "\n" for topic in wanted))
+            assert read == [f"{topic},7,Zoë" for topic in wanted], read
+            print(f"ok: {client.name} reads {len(wanted)} topics through another node")
+        # Some clients send it as a descriptor, and others as text.
+        assert cluster.get(2, "/schema-registry/subjects/customer.proto/versions") == [1]
+        decodable = [topic for topic in topics if CLIENTS[0].reads(topic)]
+        for topic in decodable:
+            check_stela(cluster, topic)
+        print(f"ok: the nodes and stela consume decode {len(decodable)} topics")
+        check_decoding(cluster)
 
 
 if __name__ == "__main__":

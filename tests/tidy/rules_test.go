@@ -160,7 +160,7 @@ var homes = map[string][]string{
 	"github.com/tidwall/gjson":                {"client", "internal/recordline", "server/browse"},
 	"github.com/twmb/avro":                    {"internal/schemas/formats", "internal/schemas/evolution"},
 	"github.com/bufbuild/protocompile":        {"internal/schemas/formats", "internal/schemas/evolution"},
-	"google.golang.org/protobuf":              {"internal/schemas/formats", "internal/schemas/evolution"},
+	"google.golang.org/protobuf":              {"tests/serializers", "internal/schemas/formats", "internal/schemas/evolution"},
 	"github.com/jhump/protoreflect/v2":        {"internal/schemas/evolution"},
 	"google.golang.org/genproto":              {"internal/schemas/formats"},
 	"golang.org/x/term":                       {"cmd"},
@@ -170,6 +170,10 @@ var homes = map[string][]string{
 	"github.com/nats-io/nats.go":              {"bench/peers"},
 	"github.com/jackc/pgx/v5":                 {"bench/peers", "services/framework/postgres", "internal/testkit/testpostgres", "examples"},
 	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
+
+	"github.com/confluentinc":         {"tests/serializers"},
+	"github.com/hamba/avro/v2":        {"tests/serializers"},
+	"github.com/twmb/franz-go/pkg/sr": {"tests/serializers"},
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4": {"cmd/internal/scripts"},
 	"github.com/santhosh-tekuri/jsonschema/v6":   {"internal/schemas/evolution"},

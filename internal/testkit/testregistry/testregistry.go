@@ -1,5 +1,5 @@
-// Package testregistry replays what Karapace responded and Confluent's serializers wrote in
-// `make schemas RECORD=1`.
+// Package testregistry stands for an external registry. It replays what Karapace 3.15 responded and
+// Confluent's serializers wrote for the values in tests/serializers/decoding.py.
 package testregistry
 
 import (
