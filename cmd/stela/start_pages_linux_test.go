@@ -79,7 +79,8 @@ func TestFirstExamples(t *testing.T) {
 		{"troubleshooting.md", node, "## A client cannot connect", "IN-SYNC"},
 		{"kafka-clients.md", node, "## Choose the settings", ""}, // The page shows the output.
 		{"backup.md", node + "```sh\nstela topic create saved-topic >/dev/null 2>&1\n```\n", "## Back up continuously", "saved-topic"},
-		{"schemas.md", node + avroOrder(t), "## Connect to the registry", `\"customer\":{\"name\":\"Ada\"}`},
+		{"schemas.md", node + avroOrder(t), "## Connect to an external registry", `\"customer\":{\"name\":\"Ada\"}`},
+		{"schema-registry.md", node, "## Connect a serializer", "BACKWARD_TRANSITIVE"},
 		{"operations.md", "", "### Serve other machines", "IN-SYNC"},
 		{"tiering.md", "", "## Set it up", "an old click"},
 		{"security.md", "", "## Secure three nodes", "PARTITIONS"},
