@@ -42,7 +42,11 @@ func (c *comparison) compareEffects(kind Kind, harm string) {
 		}
 	}
 	for _, name := range names(c.latest().effects(kind)) {
-		if !has(now, name) {
+		switch {
+		case has(now, name):
+		case len(c.Release.outboxBeyond(Description{}, kind)) > 0 && !slices.Contains(c.Release.Retired, Item{Kind: kind, Name: name}):
+			c.note("%s %s is gone", word, name) // compareChangeOver rejects the release if any are pending.
+		default:
 			c.note("%s %s is gone, and pending ones are given up", word, name)
 		}
 	}

@@ -73,7 +73,11 @@ func (c *comparison) compareChangeOver(kind Kind) {
 	now, latest := c.Release, c.latest()
 	isRetired := func(name string) bool { return slices.Contains(now.Retired, Item{Kind: kind, Name: name}) }
 	for _, name := range names(latest.effects(kind)) {
-		if has(now.effects(kind), name) || isRetired(name) {
+		if has(now.effects(kind), name) {
+			continue
+		}
+		c.rejectLostMarks(kind, name)
+		if isRetired(name) {
 			continue
 		}
 		if added := now.outboxBeyond(latest, kind); len(added) > 0 {
@@ -89,6 +93,27 @@ func (c *comparison) compareChangeOver(kind Kind) {
 			if !has(latest.effects(kind), name) && !isRetired(gone) {
 				c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Starts}, fmt.Sprintf("%s %s is gone and the condition of %s holds for past events, so finished ones would be repeated", kind.Word(), gone, name),
 					fmt.Sprintf("make the condition false for those events, or add c.Retire%s(%q) if they are unrelated", kind, gone))
+			}
+		}
+	}
+}
+
+// rejectLostMarks rejects a release that deletes a condition together with a member that an event gained while the
+// condition existed. In a change-over, such a member keeps the condition false, and the instances of the previous
+// release depend on it until the rollout has ended.
+func (c *comparison) rejectLostMarks(kind Kind, name string) {
+	now, latest := c.Release, c.latest()
+	if len(latest.outboxBeyond(Description{}, kind)) == 0 || c.isRollback() {
+		return
+	}
+	for _, event := range names(now.Events) {
+		for _, member := range latest.Events[event].Members.without(now.Events[event].Members) {
+			isGained := slices.ContainsFunc(c.Past, func(old Description) bool {
+				return has(old.effects(kind), name) && has(old.Events, event) && !old.Events[event].Members.Has(nameOf(member))
+			})
+			if isGained && !now.Events[event].Custom {
+				c.reject(fmt.Sprintf("event %s loses its member %s together with a condition, so old instances could repeat the calls and timers that new ones start", event, nameOf(member)),
+					"keep setting the member in this release, and remove it in a later one")
 			}
 		}
 	}
