@@ -17,8 +17,9 @@ type avroModel struct{ root *avro.SchemaNode }
 
 func parseAvro(sources []schemas.Source) (_ model, canonical []byte, err error) {
 	var tree any
+	var decoder jsonDecoder
 	for i, source := range sources {
-		if tree, err = decodeJSON(source.Text); err != nil {
+		if tree, err = decoder.decode(source.Text); err != nil {
 			return nil, nil, inSource(sources, i, err)
 		}
 	}

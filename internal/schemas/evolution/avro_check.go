@@ -33,9 +33,20 @@ func shortName(name string) string { return name[strings.LastIndexByte(name, '.'
 
 // matches reports whether two types correspond, whatever they contain.
 func (a *avroCheck) matches(reader, writer *avro.SchemaNode) bool {
-	a.spend(1 + len(reader.Aliases))
+	a.spendOn(reader.Aliases, reader.Name, writer.Name)
 	return (reader.Type == writer.Type || slices.Contains(avroPromotions[reader.Type], writer.Type)) &&
 		(shortName(reader.Name) == shortName(writer.Name) || slices.Contains(reader.Aliases, writer.Name))
+}
+
+// spendOn counts the steps for comparing names, and reports whether the check may go on.
+func (a *avroCheck) spendOn(list []string, others ...string) bool {
+	size := 0
+	for _, names := range [][]string{list, others} {
+		for _, name := range names {
+			size += 4 + len(name)
+		}
+	}
+	return a.spend(1 + size/64)
 }
 
 func describeAvro(node *avro.SchemaNode) string {
@@ -95,9 +106,10 @@ func (a *avroCheck) selectBranch(union, writer *avro.SchemaNode) (first *avro.Sc
 
 func (a *avroCheck) compareEnums(reader, writer *avro.SchemaNode) {
 	// A large enum may be used in many fields, and is usually unchanged.
-	if a.spend(len(writer.Symbols) / 64); slices.Equal(reader.Symbols, writer.Symbols) {
+	if !a.spendOn(writer.Symbols) || slices.Equal(reader.Symbols, writer.Symbols) {
 		return
 	}
+	a.spendOn(reader.Symbols)
 	a.spend((len(reader.Symbols) + len(writer.Symbols)) / 4)
 	known := setOf(reader.Symbols)
 	missing := slices.DeleteFunc(slices.Clone(writer.Symbols), func(symbol string) bool { return known[symbol] })
@@ -128,7 +140,7 @@ func (a *avroCheck) compareRecords(reader, writer *avro.SchemaNode) {
 	for i := range writer.Fields {
 		written[writer.Fields[i].Name] = &writer.Fields[i]
 	}
-	for i := 0; i < len(reader.Fields) && a.spend(1+len(reader.Fields[i].Aliases)); i++ {
+	for i := 0; i < len(reader.Fields) && a.spendOn(reader.Fields[i].Aliases, reader.Fields[i].Name); i++ {
 		a.enter("." + reader.Fields[i].Name)
 		a.compareField(&reader.Fields[i], written)
 		a.leave()
@@ -160,7 +172,7 @@ func (a *avroCheck) compareField(field *avro.SchemaField, written map[string]*av
 func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 	a.enter("") // A record's default may need that of its fields without end.
 	defer a.leave()
-	if !a.spend(1 + len(node.Symbols)/64) {
+	if !a.spendOn(node.Symbols) {
 		return false
 	}
 	text, isText := value.(string)
@@ -175,6 +187,7 @@ func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 		f, err := number.Float64()
 		return err == nil && (node.Type == "long" || f == float64(int32(f)))
 	case "float", "double":
+		a.spendOn(nil, text)
 		_, err := strconv.ParseFloat(text, 64) // JSON has no number for NaN and Infinity.
 		return isNumber || err == nil
 	case "string", "bytes", "fixed":

@@ -10,7 +10,7 @@ import (
 
 const (
 	// maxSteps bounds the time of a check. A step is about one comparison of two types, fields or values.
-	maxSteps = 2_000_000
+	maxSteps = 5_000_000
 	// maxLevels bounds a check's recursion, which references can lead much deeper than a schema's text is nested.
 	maxLevels  = 10_000
 	maxReasons = 20

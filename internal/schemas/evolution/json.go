@@ -12,13 +12,17 @@ import (
 )
 
 const (
-	maxJSONDepth = 200
+	maxJSONDepth  = 200
+	maxJSONValues = 100_000
 	// maxDigits bounds the length and the exponent of a number, because numbers are compared exactly.
 	maxDigits = 400
 )
 
-// decodeJSON returns the tree of an Avro or JSON schema. Its numbers are json.Numbers.
-func decodeJSON(text string) (any, error) {
+// A jsonDecoder decodes the sources of an Avro or JSON schema, and counts their values.
+type jsonDecoder struct{ values int }
+
+// decode returns a tree whose numbers are json.Numbers.
+func (d *jsonDecoder) decode(text string) (any, error) {
 	var tree any
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
@@ -31,15 +35,18 @@ func decodeJSON(text string) (any, error) {
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("it has more text after its JSON, at byte %d", decoder.InputOffset())
 	}
-	return normalizeJSON(tree, 0)
+	return d.normalize(tree, 0)
 }
 
 var errTooDeep = formats.LimitError(fmt.Sprintf("its JSON is nested more than %d levels deep", maxJSONDepth))
 
-// normalizeJSON checks the limits, and turns 1.0 into 1, as clients in JavaScript do.
-func normalizeJSON(tree any, depth int) (_ any, err error) {
+// normalize checks the limits, and turns 1.0 into 1, as clients in JavaScript do.
+func (d *jsonDecoder) normalize(tree any, depth int) (_ any, err error) {
 	if depth > maxJSONDepth {
 		return nil, errTooDeep
+	}
+	if d.values++; d.values > maxJSONValues {
+		return nil, formats.LimitError(fmt.Sprintf("its JSON has more than %d values", maxJSONValues))
 	}
 	switch node := tree.(type) {
 	case json.Number:
@@ -52,13 +59,13 @@ func normalizeJSON(tree any, depth int) (_ any, err error) {
 		}
 	case []any:
 		for i := range node {
-			if node[i], err = normalizeJSON(node[i], depth+1); err != nil {
+			if node[i], err = d.normalize(node[i], depth+1); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key := range node {
-			if node[key], err = normalizeJSON(node[key], depth+1); err != nil {
+			if node[key], err = d.normalize(node[key], depth+1); err != nil {
 				return nil, err
 			}
 		}

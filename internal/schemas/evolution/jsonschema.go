@@ -21,7 +21,7 @@ import (
 const (
 	maxSubschemas = 10_000
 	maxPathBytes  = 2 << 20 // of all subschemas together
-	maxIDs        = 2000
+	maxAddresses  = 2000    // ids and different targets of a $ref
 )
 
 // sourceScheme starts the addresses under which the library knows the sources.
@@ -33,15 +33,16 @@ type jsonModel struct {
 }
 
 func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err error) {
-	l, digest := jsonLinker{sources: sources, documents: make([]any, len(sources))}, sha256.New()
+	l, digest := jsonLinker{sources: sources, documents: make([]any, len(sources)), addresses: map[string]bool{}}, sha256.New()
+	var decoder jsonDecoder
 	for i, source := range sources {
-		if l.documents[i], err = decodeJSON(source.Text); err != nil {
+		if l.documents[i], err = decoder.decode(source.Text); err != nil {
 			return nil, nil, inSource(sources, i, err)
 		}
 		if canonical, err = json.Marshal(l.documents[i]); err != nil {
 			return nil, nil, err
 		}
-		if err := l.prepare(l.documents[i], l.targets(i), 0); err != nil {
+		if err := l.prepare(l.documents[i], i, l.targets(i), 0); err != nil {
 			return nil, nil, err
 		}
 		fmt.Fprintf(digest, "%q %d %s", source.Name, source.References, canonical)
@@ -67,7 +68,8 @@ func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err e
 type jsonLinker struct {
 	sources                    []schemas.Source
 	documents                  []any
-	lacksDraft                 bool // in any source
+	lacksDraft                 bool            // in any source
+	addresses                  map[string]bool // the targets of a $ref, each after the index of its source
 	subschemas, pathBytes, ids int
 }
 
@@ -113,8 +115,13 @@ func (l *jsonLinker) targets(source int) func(address string) (int, bool) {
 
 var knownDraft = regexp.MustCompile(`^https?://json-schema\.org/(draft-0[467]/|draft/2019-09/|draft/2020-12/)schema#?$`)
 
+// The library keeps these numbers in an int, which would wrap around. No value is as large as maxSize.
+var sizeKeyword = regexp.MustCompile(`^m(in|ax)(Length|Items|Properties|Contains)$`)
+
+const maxSize = 1 << 53
+
 // prepare checks the limits, and points each $ref to its source.
-func (l *jsonLinker) prepare(tree any, target func(string) (int, bool), pathBytes int) error {
+func (l *jsonLinker) prepare(tree any, source int, target func(string) (int, bool), pathBytes int) error {
 	object, isObject := tree.(map[string]any)
 	if _, isBool := tree.(bool); isObject || isBool {
 		l.subschemas, l.pathBytes = l.subschemas+1, l.pathBytes+pathBytes
@@ -128,14 +135,15 @@ func (l *jsonLinker) prepare(tree any, target func(string) (int, bool), pathByte
 		return formats.LimitError(fmt.Sprintf("it has more than %d objects and booleans", maxSubschemas))
 	case l.pathBytes > maxPathBytes:
 		return formats.LimitError(fmt.Sprintf("the paths of its objects have more than %d MiB together", maxPathBytes>>20))
-	case l.ids > maxIDs || len(id) > maxNameBytes:
-		return formats.LimitError(fmt.Sprintf("it has more than %d ids, or one of more than %d bytes", maxIDs, maxNameBytes))
+	case l.ids+len(l.addresses) > maxAddresses || len(id) > maxNameBytes:
+		return formats.LimitError(fmt.Sprintf("it has more than %d ids and targets of a $ref, or an id of more than %d bytes", maxAddresses, maxNameBytes))
 	}
 	if draft, isText := object["$schema"].(string); (isText || pathBytes == 0) && !knownDraft.MatchString(draft) {
 		delete(object, "$schema")
 		l.lacksDraft = true
 	}
 	if reference, ok := object["$ref"].(string); ok {
+		l.addresses[fmt.Sprint(source, " ", reference)] = true
 		address, fragment, _ := strings.Cut(reference, "#")
 		if i, ok := target(address); ok {
 			object["$ref"] = fmt.Sprint(sourceScheme, i, "#", fragment)
@@ -147,13 +155,18 @@ func (l *jsonLinker) prepare(tree any, target func(string) (int, bool), pathByte
 		object["required"] = []any{name}
 	}
 	for key, child := range object {
-		if err := l.prepare(child, target, pathBytes+1+len(key)); err != nil {
+		if number, ok := child.(json.Number); ok && sizeKeyword.MatchString(key) {
+			if size, _ := number.Float64(); size > maxSize {
+				object[key] = json.Number(strconv.Itoa(maxSize))
+			}
+		}
+		if err := l.prepare(child, source, target, pathBytes+1+len(key)); err != nil {
 			return err
 		}
 	}
 	items, _ := tree.([]any)
 	for _, item := range items {
-		if err := l.prepare(item, target, pathBytes+2); err != nil {
+		if err := l.prepare(item, source, target, pathBytes+2); err != nil {
 			return err
 		}
 	}
@@ -187,12 +200,11 @@ var sourceAddress = regexp.MustCompile(sourceScheme + `(\d+\b)?`)
 // explain turns an error of the library into one line, with the names of the sources.
 func (l *jsonLinker) explain(err error) error {
 	text := err.Error()
-	var invalid *jsonschema.SchemaValidationError
-	var cause *jsonschema.ValidationError
 	if missing, ok := errors.AsType[*jsonschema.LoadURLError](err); ok {
 		text = fmt.Sprintf("no reference is named %q; register that schema, and add it to the references", missing.URL)
-	} else if errors.As(err, &invalid) && errors.As(invalid.Err, &cause) {
-		for len(cause.Causes) > 0 {
+	} else if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
+		cause, ok := errors.AsType[*jsonschema.ValidationError](invalid.Err)
+		for ok && len(cause.Causes) > 0 {
 			cause = slices.MaxFunc(cause.Causes, func(a, b *jsonschema.ValidationError) int { return len(a.InstanceLocation) - len(b.InstanceLocation) })
 		}
 		text = strings.TrimPrefix(fmt.Sprint(strings.TrimSuffix(invalid.URL, "#"), " ", cause), fmt.Sprint(sourceScheme, len(l.sources)-1, " "))

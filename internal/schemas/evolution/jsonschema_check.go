@@ -75,7 +75,7 @@ func (t term) interval() (i interval) {
 // narrow returns the values of a term that the nodes allow.
 func (j *jsonCheck) narrow(t term, nodes ...*node) term {
 	for _, n := range nodes {
-		if n == nil || !j.spend(1+len(t.atoms)/4+len(t.excluded)/16) || slices.Contains(t.atoms, n) {
+		if n == nil || !j.spend(1+len(t.atoms)/4) || slices.Contains(t.atoms, n) {
 			continue
 		}
 		t.kinds, t.atoms = t.kinds&^n.barred, append(slices.Clip(t.atoms), n)
@@ -84,7 +84,7 @@ func (j *jsonCheck) narrow(t term, nodes ...*node) term {
 				t.choices = append(slices.Clip(t.choices), c)
 			}
 		}
-		if n.not != nil {
+		if n.not != nil && j.spend(len(t.excluded)/16) {
 			t.excluded = append(slices.Clip(t.excluded), n.not)
 		}
 		if n.isLiteral {
@@ -223,6 +223,9 @@ func (j *jsonCheck) isEmpty(t term) bool {
 
 // rejects proves that a node allows no value of a term.
 func (j *jsonCheck) rejects(n *node, t term) bool {
+	if t.literal != nil && n.enumKeys != nil && !n.enumKeys[t.literal.key] {
+		return j.spend(1) // A oneOf may list hundreds of constants, and each is compared with all others.
+	}
 	return j.quietly(func() bool { return j.covers(nothing, j.narrow(t, n)) })
 }
 

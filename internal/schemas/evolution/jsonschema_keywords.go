@@ -34,7 +34,8 @@ func (j *jsonCheck) allowsScalar(reader *node, t term) bool {
 		return k == integerKind && divides(big.NewRat(1, 1)) || has(func(atom *node) bool { return divides(atom.multiple) }) ||
 			j.fail("the reader needs a multiple of %s, and the writer does not", decimal(reader.multiple))
 	case k != stringKind:
-	case reader.format != "" && !has(func(atom *node) bool { return atom.format == reader.format }):
+	case reader.format != "" && !has(func(atom *node) bool { return atom.format == reader.format }) &&
+		(t.literal == nil || reader.validate == nil || !j.spend(20+len(t.literal.text)) || reader.validate(t.literal.text) != nil):
 		return j.fail("the reader needs the format %s, and the writer does not", reader.format)
 	case reader.pattern != "" && !has(func(atom *node) bool { return j.spend(len(atom.pattern)/1024) && atom.pattern == reader.pattern }):
 		return t.literal != nil && j.match(reader.pattern, t.literal.text) == matched ||
@@ -199,7 +200,7 @@ var anyString = &node{barred: allKinds &^ (1 << stringKind)}
 func (j *jsonCheck) allowsRequired(reader *node, t term) bool {
 	ok := true
 	for _, name := range reader.required {
-		if !j.goesOn(ok) || !j.spend(len(t.atoms)) {
+		if !j.goesOn(ok) || !j.spend(len(t.atoms)*(1+len(name)/256)) {
 			return false
 		}
 		if slices.ContainsFunc(t.atoms, func(atom *node) bool { _, found := slices.BinarySearch(atom.required, name); return found }) {

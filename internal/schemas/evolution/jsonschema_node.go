@@ -43,6 +43,7 @@ type node struct {
 	multiple *big.Rat
 	pattern  string
 	format   string
+	validate func(any) error // checks the format, if that is possible
 	isUnique bool
 	required []string
 
@@ -111,6 +112,9 @@ func (c converter) convertAll(list ...*jsonschema.Schema) (nodes []*node) {
 }
 
 func (c converter) fill(n *node, s *jsonschema.Schema) {
+	if s.Ref != nil && s.DraftVersion < 2019 { // These drafts ignore the keywords beside a $ref, but the library keeps some.
+		s = &jsonschema.Schema{Ref: s.Ref}
+	}
 	fillScalars(n, s)
 	n.required = slices.Sorted(slices.Values(s.Required))
 	n.properties, n.patterns, n.dependents = map[string]*node{}, map[string]*node{}, map[string]*node{}
@@ -126,9 +130,7 @@ func (c converter) fill(n *node, s *jsonschema.Schema) {
 	n.additional, n.names = c.convert(s.AdditionalProperties), c.convert(s.PropertyNames)
 	tuple, _ := s.Items.([]*jsonschema.Schema)
 	n.prefix = c.convertAll(slices.Concat(tuple, s.PrefixItems)...)
-	if n.rest = cmp.Or(c.convert(s.Items), c.convert(s.AdditionalItems), c.convert(s.Items2020)); n.rest == nothing {
-		n.ranges[arrayKind] = n.ranges[arrayKind].within(sizes(nil, new(len(n.prefix))))
-	}
+	n.rest = cmp.Or(c.convert(s.Items), c.convert(s.AdditionalItems), c.convert(s.Items2020))
 	n.allOf, n.anyOf, n.oneOf = c.convertAll(s.AllOf...), c.convertAll(s.AnyOf...), c.convertAll(s.OneOf...)
 	if s.Not != nil {
 		n.not = c.convertAll(s.Not)[0]
@@ -143,9 +145,11 @@ func (c converter) fill(n *node, s *jsonschema.Schema) {
 	}
 	if s.Contains != nil {
 		contains := &node{unjudged: "contains", unjudgedKinds: 1 << arrayKind, children: c.convertAll(s.Contains)}
-		n.allOf = append(n.allOf, contains.seal(fmt.Sprint(sizes(s.MinContains, s.MaxContains))))
+		n.allOf = append(n.allOf, contains.seal(fmt.Sprint(sizes(cmp.Or(s.MinContains, new(1)), s.MaxContains))))
 	}
-	c.fillUnevaluated(n, s)
+	if c.fillUnevaluated(n, s); n.rest == nothing {
+		n.ranges[arrayKind] = n.ranges[arrayKind].within(sizes(nil, new(len(n.prefix))))
+	}
 	if s.RecursiveRef != nil || s.DynamicRef != nil { // Their targets depend on the way to them, so they get no label.
 		n.allOf = append(n.allOf, &node{unjudged: "$dynamicRef or $recursiveRef", unjudgedKinds: allKinds})
 	}
@@ -164,6 +168,7 @@ func addDependents[T any](c converter, n *node, dependents map[string]T) {
 	}
 }
 
+// fillUnevaluated treats unevaluatedProperties and unevaluatedItems as additional ones if no subschema applies to the same value.
 func (c converter) fillUnevaluated(n *node, s *jsonschema.Schema) {
 	properties, items := c.convert(s.UnevaluatedProperties), c.convert(s.UnevaluatedItems)
 	n.children = []*node{properties, items}
@@ -175,8 +180,12 @@ func (c converter) fillUnevaluated(n *node, s *jsonschema.Schema) {
 			n.unjudged, n.unjudgedKinds = "unevaluatedProperties", 1<<objectKind
 		}
 	}
-	if items != nil {
-		n.unjudged, n.unjudgedKinds = cmp.Or(n.unjudged, "unevaluatedItems"), n.unjudgedKinds|1<<arrayKind
+	if _, hasRest := s.Items.(*jsonschema.Schema); items != nil && !hasRest && s.AdditionalItems == nil && s.Items2020 == nil {
+		if isAlone {
+			n.rest = items
+		} else {
+			n.unjudged, n.unjudgedKinds = cmp.Or(n.unjudged, "unevaluatedItems"), n.unjudgedKinds|1<<arrayKind
+		}
 	}
 }
 
@@ -199,7 +208,9 @@ func fillScalars(n *node, s *jsonschema.Schema) {
 		n.pattern = s.Pattern.String()
 	}
 	if s.Format != nil {
-		n.format = s.Format.Name
+		if n.format = s.Format.Name; n.format != "regex" {
+			n.validate = s.Format.Validate
+		}
 	}
 	if s.Default != nil {
 		n.fallback = literal(*s.Default)

@@ -105,7 +105,7 @@ func generateKeywords(d dice, depth int, isPart bool) map[string]any {
 		among(7, 5, "uniqueItems", true)
 		maybe(8, 8, "contains", func() any { return child(8, true) })
 		among(9, 8, "minContains", 0, 2)
-		among(10, 10, "unevaluatedItems", false)
+		among(10, 6, "unevaluatedItems", false, map[string]any{"type": "string"})
 	case 4, 5:
 		among(1, 2, "type", "object")
 		properties, patterns := map[string]any{}, map[string]any{}

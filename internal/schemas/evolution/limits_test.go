@@ -45,6 +45,8 @@ func TestLimits(t *testing.T) {
 		{"exponent", "JSON", `{"minimum":1e999999999999999999999}`},
 		{"subschemas", "JSON", `{"allOf":[` + series(maxSubschemas, "{}", ",") + `]}`},
 		{"paths", "JSON", open(`"` + strings.Repeat(long, 100) + `":` + open(series(100, `"p%n":{}`, ",")))},
+		{"values", "AVRO", enum("[" + series(maxJSONValues, `"s%n"`, ",") + "]")},
+		{"targets", "JSON", `{"allOf":[` + series(maxAddresses+2, `{"$ref":"#/d%n"}`, ",") + `]}`},
 		{"id", "JSON", `{"$id":"` + long + `"}`},
 		{"depth", "PROTOBUF", proto3 + nested(101, "message M {", "", "}")},
 		{"name", "PROTOBUF", proto3 + "package " + long + ";"},
@@ -95,6 +97,7 @@ func TestLargeSchemasAreJudged(t *testing.T) {
 	testChanges(t, "JSON", []change{
 		{"shared types", json(`"integer"`), json(`"number"`), "", strings.Repeat("a.", 59) + "a: the reader does not allow"},
 		{"event types", events(100), events(101), "", "the top level"},
+		{"constants", oneOf(series(300, `{"const":%n}`, ",")), oneOf(series(301, `{"const":%n}`, ",")), "", "the top level: no branch"},
 		{"symbols", symbols(5000), symbols(5001), "", `the top level: the reader lacks the writer's value "s5001"`},
 	})
 }

@@ -140,8 +140,8 @@ func describeField(field protoreflect.FieldDescriptor) string {
 func (p *protobufCheck) compareFields(reader, writer protoreflect.FieldDescriptor) {
 	switch number := reader.Number(); {
 	case reader.Kind() != writer.Kind() && !slices.Contains(protobufPromotions[reader.Kind()], writer.Kind()),
-		// The name of a map's entries comes from that of its field, which may change.
-		reader.Message() != nil && reader.Message().FullName() != writer.Message().FullName() && (!reader.IsMap() || !writer.IsMap()):
+		// A message may move to another file or scope. The name of a map's entries changes with that of its field.
+		reader.Message() != nil && reader.Message().Name() != writer.Message().Name() && (!reader.IsMap() || !writer.IsMap()):
 		p.reject("the reader's %s cannot read every value of the writer's %s in field %d", describeField(reader), describeField(writer), number)
 	case writer.Cardinality() == protoreflect.Repeated && reader.Cardinality() != protoreflect.Repeated:
 		p.reject("the writer repeats field %d, and the reader keeps only one value", number)

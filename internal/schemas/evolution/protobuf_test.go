@@ -40,6 +40,11 @@ var protobufChanges = []change{
 	{"message", message(""), message("message N {}"), "", "M.N: the reader lacks this message"},
 	{"order of messages", proto3 + "message A {} message B {}", proto3 + "message B {} message A {}", "", ""},
 	{"type", message("message A {} message B {} A a = 1;"), message("message A {} message B {} B a = 1;"), "M.a: the reader's message M.B", "M.a"},
+	{
+		"moved message", "p.proto =>" + proto3 + "package a; message P { int32 x = 1; } ---" + proto3 + `import "p.proto"; message M { a.P p = 1; }`,
+		"p.proto =>" + proto3 + "package b; message P { int64 x = 1; } ---" + proto3 + `import "p.proto"; message M { b.P p = 1; }`,
+		"", "a.P.x: the reader's int32",
+	},
 	{"map", message(""), message("map<string, int32> a = 1;"), "", ""},
 	{"renamed map", message("map<string, int32> a = 1;"), message("map<string, int64> b = 1;"), "", "M.AEntry.value: the reader's int32"},
 	{
