@@ -240,7 +240,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-regions cuts fuzz clients small-disks polyglot schemas packages containers chart
+	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-schemas sim-regions cuts fuzz clients small-disks polyglot schemas packages containers chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -282,6 +282,10 @@ sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times th
 sim-link: ## simulate migrations with a link, with new seeds for SIMTIME
 	@$(MAKE) sim FAULTS=link
 	@$(MAKE) sim FAULTS=link SEEDS=2 # It found that retention deleted a copy's first gap right after the promotion.
+
+.PHONY: sim-schemas
+sim-schemas: ## simulate the schema registry under faults, restores and take-overs, with new seeds for SIMTIME
+	@$(MAKE) sim FAULTS=schemas
 
 .PHONY: sim-regions
 sim-regions: ## simulate regions under faults and take-overs, each with new seeds for SIMTIME, and every layout busy and calm

@@ -93,6 +93,9 @@
 //   - A group that moves when it is equal, or after the promotion, skips and repeats nothing (link_group.go).
 //   - No upload of an old export returns erased bytes to an imported event store (link_import.go).
 //
+// In the scenario "schemas", clients register and delete schemas on all nodes during faults and compaction. They go on
+// in two restores of one backup, and after a take-over. No id names two schemas, and none is missed (schemas.go).
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

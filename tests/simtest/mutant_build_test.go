@@ -123,7 +123,7 @@ func buildTests(t *testing.T, directory, pkg string, sources map[string]string) 
 
 // TestMutantsFit checks that each mutant still matches the source code.
 func TestMutantsFit(t *testing.T) {
-	for path, text := range withSwitches(t, slices.Concat(mutants, tierMutants, linkMutants, takeOverMutants)) {
+	for path, text := range withSwitches(t, slices.Concat(mutants, tierMutants, linkMutants, takeOverMutants, schemaMutants)) {
 		if _, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution); err != nil {
 			t.Error(err)
 		}

@@ -20,7 +20,7 @@ func TestMutants(t *testing.T) {
 		t.Skip("run by make mutants")
 	}
 	needSynctests(t)
-	chosen := slices.DeleteFunc(slices.Concat(mutants, tierMutants, linkMutants, takeOverMutants), func(m mutant) bool {
+	chosen := slices.DeleteFunc(slices.Concat(mutants, tierMutants, linkMutants, takeOverMutants, schemaMutants), func(m mutant) bool {
 		return name != "all" && !strings.Contains(m.name, name)
 	})
 	sources, binaries, passed := withSwitches(t, chosen), map[string]string{}, &sync.Map{}

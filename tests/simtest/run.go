@@ -167,7 +167,7 @@ func (r *run) simulate(ctx context.Context, names []string) {
 
 // isScenario reports whether a name selects something that has a cluster of its own and needs no episodes.
 func isScenario(name string) bool {
-	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink, withRegionLoad, withCalmRegions, withTakeOver}, name) ||
+	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink, withRegionLoad, withCalmRegions, withTakeOver, withSchemas}, name) ||
 		slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
 }
 
@@ -196,6 +196,9 @@ func (r *run) runScenarios(ctx context.Context, names []string) {
 	}
 	if err == nil && slices.Contains(names, withTakeOver) {
 		err = r.runTakeOver(ctx)
+	}
+	if err == nil && slices.Contains(names, withSchemas) {
+		err = r.runSchemas(ctx)
 	}
 	if err == nil && slices.Contains(names, withLink) {
 		err = r.runLink(ctx, 3, 6*time.Minute)

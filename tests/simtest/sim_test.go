@@ -42,7 +42,7 @@ const defaultSeeds = "1-2"
 //	STELA_SIM_SEEDS=1-500  the seeds, or a single seed; default defaultSeeds
 //	STELA_SIM_TIME=2m      without STELA_SIM_SEEDS: start new, random seeds for this long
 //	STELA_SIM_TIERED=1     take those from the seeds with tiered topics
-//	STELA_SIM_FAULTS=a,b   types of faults, drills, "regions", "regions-load", "regions-calm", "take-over", "link", "link-short", "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
+//	STELA_SIM_FAULTS=a,b   types of faults, drills, "regions", "regions-load", "regions-calm", "take-over", "schemas", "link", "link-short", "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
 //	STELA_SIM_LOG=1        print the nodes' logs to stderr
 //
 // Each seed runs in its own process on one processor. That is more efficient, and makes the scheduling of

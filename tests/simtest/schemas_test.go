@@ -1,0 +1,41 @@
+package simtest
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestSchemas is one seed with the schema registry.
+func TestSchemas(t *testing.T) {
+	needSynctests(t)
+	if r := runSeed(t.Context(), mustExecutable(t), 1, withSchemas, hangsAfter); len(r.Violations) > 0 {
+		t.Errorf("%s\nevents:\n  %s", strings.Join(r.Violations, "\n"), strings.Join(r.Events, "\n  "))
+	}
+}
+
+var schemaMutants = []mutant{
+	{
+		name: "schemas: an append has no condition", file: "server/broker/append.go",
+		from:   "end != record.Anywhere {",
+		to:     "end < 0 {",
+		faults: withSchemas, seeds: 2,
+	},
+	{
+		name: "schemas: a permanent deletion forgets the id", file: "server/registry/delete.go",
+		from:   "return append(notes, tombstones...)",
+		to:     "return append(notes[:0], tombstones...)",
+		faults: withSchemas, seeds: 2,
+	},
+	{
+		name: "schemas: the ids go on after a restore", file: "server/registry/ids.go",
+		from:   "next += skipAt(fork.ID)",
+		to:     "next += 0 * skipAt(fork.ID)",
+		faults: withSchemas, seeds: 2,
+	},
+	{
+		name: "schemas: two restores skip equally far", file: "server/registry/ids.go",
+		from:   "return fixed + int64(id)/millisecondsPerID%varying",
+		to:     "return fixed",
+		faults: withSchemas, seeds: 2,
+	},
+}
