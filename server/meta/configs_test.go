@@ -66,7 +66,7 @@ func TestConfigCatalog(t *testing.T) {
 	}
 	for _, name := range []string{ // read when they are needed
 		KeyCleanerRate, KeyFetchCatchUpRate, KeyMaxConnections, KeyMaxConnectionsPerIP, KeyProducerExpirationMs, KeyCreateDeadLetters, KeyDeadLetterPrefix,
-		KeyRetentionPaused, KeyLeaderRacks,
+		KeyRetentionPaused, KeyLeaderRacks, KeySchemaRegistry,
 	} {
 		used[name] = true
 	}

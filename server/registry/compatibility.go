@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/stela-db/stela/internal/schemas"
 )
 
 const (
@@ -35,31 +37,33 @@ func (c *candidate) incompatibilities(ctx context.Context, level string, earlier
 		} else if err != nil {
 			return nil, err
 		}
-		if err := acquire(ctx, c.registry.parsing); err != nil {
-			return nil, err
-		}
-		reasons := func() (reasons []string) {
-			defer func() { <-c.registry.parsing }()
-			if direction != "FORWARD" {
-				for _, reason := range c.parsed.CheckReads(old) {
-					reasons = append(reasons, fmt.Sprintf("it cannot read data of version %d: %s", v.number, reason))
-				}
-			}
-			if direction != "BACKWARD" {
-				for _, reason := range old.CheckReads(c.parsed) {
-					reasons = append(reasons, fmt.Sprintf("version %d cannot read its data: %s", v.number, reason))
-				}
-			}
-			return reasons
-		}()
-		if more := len(reasons) - maxReasons; more > 0 {
-			reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more", more))
-		}
-		if len(reasons) > 0 {
-			return reasons, nil
+		if reasons, err := c.compare(ctx, direction, old, v.number); err != nil || len(reasons) > 0 {
+			return reasons, err
 		}
 	}
 	return nil, nil
+}
+
+// compare returns why the candidate may not follow one version, in the direction BACKWARD, FORWARD or FULL.
+func (c *candidate) compare(ctx context.Context, direction string, old schemas.Schema, number int32) (reasons []string, _ error) {
+	if err := acquire(ctx, c.registry.parsing); err != nil {
+		return nil, err
+	}
+	defer func() { <-c.registry.parsing }()
+	if direction != "FORWARD" {
+		for _, reason := range c.parsed.CheckReads(old) {
+			reasons = append(reasons, fmt.Sprintf("it cannot read data of version %d: %s", number, reason))
+		}
+	}
+	if direction != "BACKWARD" {
+		for _, reason := range old.CheckReads(c.parsed) {
+			reasons = append(reasons, fmt.Sprintf("version %d cannot read its data: %s", number, reason))
+		}
+	}
+	if more := len(reasons) - maxReasons; more > 0 {
+		reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more", more))
+	}
+	return reasons, nil
 }
 
 type verdict struct {

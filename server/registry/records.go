@@ -154,5 +154,5 @@ func decodeVersion(k key, text []byte) (*version, error) {
 	if copy(s.guid[:], value.MD5) != len(s.guid) {
 		s.guid = s.digest()
 	}
-	return &version{schema: s, subject: k.Subject, number: k.Version, deleted: value.Deleted}, nil
+	return &version{schema: s, subject: k.Subject, number: k.Version, deleted: value.Deleted, bytes: len(text)}, nil
 }

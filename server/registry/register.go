@@ -123,9 +123,12 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 	if err != nil {
 		return nil, nil, err
 	}
-	if newest := last(s.versions(v.subject)); newest != nil && body.Version <= 0 && newest.number == math.MaxInt32 {
+	switch newest := last(s.versions(v.subject)); {
+	case s.isFull():
+		return nil, nil, errorf(codeTooLarge, "the schema registry is full with %d MiB; delete unused subjects permanently", maxStateBytes>>20)
+	case newest != nil && body.Version <= 0 && newest.number == math.MaxInt32:
 		return nil, nil, errorf(codeInvalidVersion, "%s is the highest possible one; use another subject", newest)
-	} else if newest != nil {
+	case newest != nil:
 		v.number = newest.number + 1
 	}
 	for _, to := range c.References {
@@ -164,7 +167,7 @@ func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*
 	if len(reasons) > 0 {
 		return nil, nil, errorf(codeIncompatible, "the schema is incompatible with an earlier schema of subject %.200q at level %s: %s", subject, level, strings.Join(reasons, "; "))
 	}
-	// As in Confluent's registry, a producer's new schema must not end rules such as those for encryption.
+	// As in Confluent's registry, a producer's new schema must not end the subject's rules.
 	if previous := last(earlier); previous != nil {
 		if c.Metadata == nil {
 			c.Metadata = previous.Metadata
@@ -177,8 +180,10 @@ func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*
 	if err != nil {
 		return nil, nil, err
 	}
-	if same != nil && last(s.uses(same.id)) != nil && last(s.uses(same.id)).schema == same.schema {
-		return same.schema, nil, nil
+	if same != nil {
+		if holder := last(s.uses(same.id)); holder != nil && holder.schema == same.schema { // Another registry may have reused the id.
+			return same.schema, nil, nil
+		}
 	}
 	id, records, err := s.nextID(r.config.Log.Lineage())
 	return c.asSchema(id), records, err

@@ -80,12 +80,14 @@ func New(config Config) *Registry {
 
 // acquire takes a turn of a semaphore. The caller ends it by receiving from the channel.
 func acquire(ctx context.Context, semaphore chan struct{}) error {
-	select {
-	case semaphore <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return errorf(codeStorage, "the schema registry is busy; try again")
+	if ctx.Err() == nil {
+		select {
+		case semaphore <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+		}
 	}
+	return errorf(codeStorage, "the schema registry has not finished in time; try again")
 }
 
 // fold returns the state with all records that this node has applied.
@@ -215,11 +217,14 @@ func (r *Registry) write(q *Request, used permission, decide func(*state) (decis
 		}
 		end := s.folded() // Other requests may advance s during the decision, and then the condition fails.
 		d, err := decide(s)
+		if err == nil && len(d.records) > 0 {
+			err = r.checkOpen()
+		}
+		if e, ok := errors.AsType[*Error](err); ok && e.Status < http.StatusInternalServerError {
+			q.Caller.Changed(used.operation, used.resource, map[string]any{"subject": q.subject()}, err)
+		}
 		if err != nil || len(d.records) == 0 {
 			return d.result, err
-		}
-		if err := r.checkOpen(); err != nil {
-			return nil, err
 		}
 		if !hasTurn {
 			if err := acquire(q.Context, r.writing); err != nil {

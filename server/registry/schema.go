@@ -74,6 +74,7 @@ type version struct {
 	subject string
 	number  int32
 	deleted bool // softly
+	bytes   int  // of its record
 }
 
 // A guid names a schema in the headers of records.

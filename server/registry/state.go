@@ -10,6 +10,9 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
+// maxStateBytes keeps a producer that registers ever new schemas from using up the memory of all nodes.
+const maxStateBytes = 256 << 20
+
 // A state is the fold of a topic's records up to an offset. Its methods hold the lock only briefly, so a slow
 // decision delays no lookup. The slices in its maps are replaced and never changed, so callers may keep them.
 type state struct {
@@ -26,6 +29,7 @@ type state struct {
 	// spellings has the keys of other registries that differ from Confluent's. A deletion has to remove them all.
 	spellings map[key][]string
 	skipped   int
+	bytes     int // of the records of all versions
 
 	highestID int32
 	retired   map[int32]guid // the ids of permanently deleted schemas
@@ -113,11 +117,12 @@ func (s *state) put(v *version) {
 		add(s.subjects, v.subject, v)
 	}
 	s.reindex(v.id, func() { add(s.ids, v.id, v) })
-	s.highestID = max(s.highestID, v.id)
+	s.highestID, s.bytes = max(s.highestID, v.id), s.bytes+v.bytes
 }
 
 func (s *state) drop(subject string, number int32) {
 	if v := find(s.subjects[subject], number); v != nil {
+		s.bytes -= v.bytes
 		remove(s.subjects, subject, v)
 		s.reindex(v.id, func() { remove(s.ids, v.id, v) })
 	}
@@ -186,6 +191,13 @@ func (s *state) folded() record.Offset {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.end
+}
+
+// isFull reports whether the registry may get no further versions.
+func (s *state) isFull() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.bytes >= maxStateBytes
 }
 
 // versions returns the versions of a subject, including those that are softly deleted. So do all methods below.

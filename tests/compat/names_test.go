@@ -17,6 +17,7 @@ import (
 
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/registry"
 )
 
 // TestNames checks that every name that users may have in their programs, scripts, dashboards and configurations still
@@ -64,6 +65,9 @@ func namesOf(t *testing.T, tree, programs string) []string {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
 	}
 	names = append(names, routes(t, filepath.Join(tree, "server/gateway/openapi.yaml"))...)
+	for _, route := range registry.Routes() {
+		names = append(names, "route "+strings.ToLower(route.Method)+" "+registry.Path+strings.ReplaceAll(route.Path, "+}", "}"))
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -105,7 +105,7 @@ func anchors(text string) []string {
 func TestModule(t *testing.T) {
 	inTests := []string{
 		"go.uber.org/goleak", "github.com/google/go-cmp", "pgregory.net/rapid", "github.com/IBM/sarama",
-		"go.opentelemetry.io/proto/otlp",
+		"go.opentelemetry.io/proto/otlp", "github.com/twmb/franz-go/pkg/sr",
 	}
 	for line := range strings.Lines(read(t, "go.mod")) {
 		fields := strings.Fields(line)
