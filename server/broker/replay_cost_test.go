@@ -274,6 +274,7 @@ func TestLongFetchSharesReadsAmongPartitions(t *testing.T) {
 					batches = append(batches, ProduceBatch{Partition: p, Batch: batch, Frame: f, Receiver: ReceiverFunc(func(ProduceResult) {})})
 				}
 				h.Produce(batches)
+				synctest.Wait() // Otherwise the scheduler decides which batches share an entry, and so how far apart they lie.
 				h.mustProduce(h.partition("clicks", 0), testBatch{values: []string{strings.Repeat("c", 16<<10)}})
 			}
 		}
