@@ -42,3 +42,25 @@ func TestWaitDurableInKnowsTheTerm(t *testing.T) {
 		}
 	})
 }
+
+// An entry is not durable just because the one that it replaces was.
+func TestTruncateLowersTheDurableIndex(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, hold, release := newHeldSyncLog(t, testConfig(vfs.NewMem()))
+		s := l.Shard(1)
+		appendAll(t, s, entry(1, 1, 10), entry(2, 1, 10))
+		hold()
+		if err := errors.Join(s.Truncate(2), s.Append([]Entry{entry(2, 2, 10)})); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if got := s.Durable(); got != 1 {
+			t.Errorf("durable up to entry %d before the sync, want 1", got)
+		}
+		release()
+		release()
+		if err := s.WaitDurableIn(2, 2); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -39,6 +39,8 @@ type fakeCluster struct {
 	topics     map[string]*meta.Topic
 	partitions []*fakePartition
 
+	streamStart int64 // of every stream; earlier versions count as truncated
+
 	handlers map[uint8]func(context.Context, int32, []byte) ([]byte, error) // of the leader
 
 	mu                sync.Mutex // guards the fields below and those of the partitions
@@ -196,7 +198,7 @@ func (p *fakePartition) Append(_ context.Context, f *frame.Frame, expected strea
 }
 
 func (p *fakePartition) StreamStart([]byte) (layout.StreamStart, error) {
-	return layout.StreamStart{}, nil
+	return layout.StreamStart{Start: p.cluster.streamStart}, nil
 }
 
 func (p *fakePartition) Produce(ctx context.Context, f *frame.Frame, _ bool) error {

@@ -111,6 +111,23 @@ func TestReadRanges(t *testing.T) {
 	})
 }
 
+func TestReadsSkipTruncatedEvents(t *testing.T) {
+	onEachNode(t, func(t *testing.T, c *fakeCluster, s *Store) {
+		mustAppend(t, s, appendOf("k", streams.ExpectAny, "a", "b", "c", "d"))
+		c.streamStart = 2
+		for want, request := range map[string]ReadRequest{
+			"2=c 3=d": {},
+			"3=d 2=c": {From: -1, Backward: true},
+			"":        {From: 1, Backward: true},
+		} {
+			request.Topic, request.Key, request.Limit = "events", []byte("k"), 9
+			if slice := mustRead(t, s, &request); describe(slice.Events) != want || slice.Start != 2 {
+				t.Errorf("%+v: %q with start %d, want %q", request, describe(slice.Events), slice.Start, want)
+			}
+		}
+	})
+}
+
 func TestReadSpansLookups(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *fakeCluster) {
 		const count = 2*maxVersionsPerLookup + 1
