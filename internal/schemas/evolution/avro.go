@@ -37,7 +37,7 @@ var avroPrimitives = strings.Fields("null boolean int long float double bytes st
 // An avroNormalizer gives a valid schema one spelling. Unlike Avro's Parsing Canonical Form, that keeps defaults,
 // docs, logical types and custom properties.
 type avroNormalizer struct {
-	err error // a union that names a type twice, which the linker cannot see
+	err error // a fault that the linker accepts or cannot see
 }
 
 func (n *avroNormalizer) normalize(tree any, namespace string) any {
@@ -88,6 +88,7 @@ func (n *avroNormalizer) normalizeObject(node map[string]any, namespace string) 
 		fields, _ := node["fields"].([]any)
 		for _, field := range fields {
 			if field, ok := field.(map[string]any); ok {
+				n.checkNotFlat(field)
 				dropImplied(field)
 				normalizeAliases(field, "")
 				field["type"] = n.normalize(field["type"], namespace)
@@ -99,6 +100,18 @@ func (n *avroNormalizer) normalizeObject(node map[string]any, namespace string) 
 		}
 	}
 	return node
+}
+
+// avroContents has the attribute that defines each complex type.
+var avroContents = map[string]string{"array": "items", "map": "values", "enum": "symbols", "fixed": "size", "record": "fields", "error": "fields"}
+
+// checkNotFlat rejects a field that has the attributes of its complex type. Some libraries for Go accept that, but
+// consumers in Java and Python could not parse the schema.
+func (n *avroNormalizer) checkNotFlat(field map[string]any) {
+	kind, _ := field["type"].(string)
+	if attribute, ok := avroContents[kind]; ok && field[attribute] != nil {
+		n.err = fmt.Errorf(`the field %q needs an object as its type, as in "type": {"type": %q, %q: ...}`, field["name"], kind, attribute)
+	}
 }
 
 // dropImplied removes the attributes that libraries leave out when they print a schema.

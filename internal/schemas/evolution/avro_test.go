@@ -96,5 +96,10 @@ func TestInvalidAvro(t *testing.T) {
 		order(`["Order","Order"]`):    `"Order" twice`,
 		`P => { ---` + order(`"int"`): `the reference "P"`,
 		record("A", field("a", `"int"`), field("a", `"int"`)): "",
+		record("A", field("a", `"array","items":"int"`)):      `"a" needs an object`,
+		record("A", field("a", `"map","values":"int"`)):       `"a" needs an object`,
+		record("A", field("a", `"enum","symbols":["X"]`)):     `"a" needs an object`,
+		record("A", field("a", `"fixed","size":1`)):           `"a" needs an object`,
+		record("A", field("a", `"record","fields":[]`)):       `"a" needs an object`,
 	})
 }
