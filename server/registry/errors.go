@@ -6,7 +6,8 @@ import (
 	"net/http"
 )
 
-// These are Confluent's error codes. The first three digits are the HTTP status.
+// These are Confluent's error codes. The first three digits are the HTTP status. Some clients also
+// compare the first words of a message, so those are Confluent's too.
 const (
 	codeNoSubject         = 40401
 	codeNoVersion         = 40402
@@ -17,7 +18,7 @@ const (
 	codeVersionNotDeleted = 40407
 	codeNoConfig          = 40408
 	codeNoMode            = 40409
-	codeIncompatible      = 40901
+	codeIncompatible      = 409
 	codeInvalidSchema     = 42201
 	codeInvalidVersion    = 42202
 	codeInvalidLevel      = 42203
@@ -71,9 +72,9 @@ func unavailable(err error) error {
 }
 
 func noSubject(subject string) error {
-	return errorf(codeNoSubject, "subject %.200q not found", subject)
+	return errorf(codeNoSubject, "Subject %.200q not found", subject)
 }
 
 func noVersion(subject, version string) error {
-	return errorf(codeNoVersion, "version %s of subject %.200q not found", version, subject)
+	return errorf(codeNoVersion, "Version %s of subject %.200q not found", version, subject)
 }

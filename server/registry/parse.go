@@ -78,7 +78,7 @@ func (r *Registry) parse(ctx context.Context, s *state, c *content) (schemas.Sch
 	case errors.Is(err, schemas.ErrTooLarge):
 		return nil, errorf(codeTooLarge, "%v", err)
 	case err != nil:
-		return nil, errorf(codeInvalidSchema, "invalid schema: %v", err)
+		return nil, errorf(codeInvalidSchema, "Invalid schema: %v", err)
 	}
 	return parsed, nil
 }

@@ -66,7 +66,7 @@ func (q *Request) allNamed(s *state) (uses []*version, _ error) {
 		uses = s.uses(int32(id))
 	}
 	if len(uses) == 0 {
-		return nil, errorf(codeNoSchema, "schema %.40s not found", name)
+		return nil, errorf(codeNoSchema, "Schema %.40s not found", name)
 	}
 	return uses, nil
 }

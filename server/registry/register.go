@@ -72,7 +72,7 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 		return nil, err
 	}
 	if v == nil {
-		return nil, errorf(codeNoSchema, "schema not found in subject %.200q", q.subject())
+		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q", q.subject())
 	}
 	return r.present(q, s, v)
 }
@@ -165,7 +165,7 @@ func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*
 		return nil, nil, err
 	}
 	if len(reasons) > 0 {
-		return nil, nil, errorf(codeIncompatible, "the schema is incompatible with an earlier schema of subject %.200q at level %s: %s", subject, level, strings.Join(reasons, "; "))
+		return nil, nil, errorf(codeIncompatible, "Schema being registered is incompatible with an earlier schema of subject %.200q at level %s: %s", subject, level, strings.Join(reasons, "; "))
 	}
 	// As in Confluent's registry, a producer's new schema must not end the subject's rules.
 	if previous := last(earlier); previous != nil {

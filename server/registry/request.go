@@ -54,7 +54,7 @@ func (q *Request) version() (int32, error) {
 	case strings.EqualFold(text, "latest"):
 		return latest, nil
 	case err != nil || number <= 0 && number != latest:
-		return 0, errorf(codeInvalidVersion, "version %.40q is invalid; use a number from 1, or latest", text)
+		return 0, errorf(codeInvalidVersion, "The specified version %.40q is not a valid version id; use a number from 1, or latest", text)
 	}
 	return int32(number), nil
 }

@@ -37,6 +37,10 @@ func TestWithFranzGo(t *testing.T) {
 	if err != nil || verdict.Is || !strings.Contains(strings.Join(verdict.Messages, ""), "added") {
 		t.Errorf("check: %+v, %v", verdict, err)
 	}
+	_, err = client.CreateSchema(ctx, "a/b", sr.Schema{Schema: avro("x", "added")})
+	if response, ok := errors.AsType[*sr.ResponseError](err); !ok || response.ErrorCode != sr.ErrIncompatibleSchema.Code {
+		t.Errorf("an incompatible schema: %v", err)
+	}
 	if set := client.SetCompatibility(ctx, sr.SetCompatibility{Level: sr.CompatFull}, "a/b"); set[0].Err != nil || set[0].Level != sr.CompatFull {
 		t.Errorf("set the level: %+v", set)
 	}
@@ -80,6 +84,21 @@ func TestEqualSchemasShareAnID(t *testing.T) {
 		step{"GET /subjects?offset=1&limit=2", "", `["b","c"]`},
 		step{"GET /subjects?subjectPrefix=:*:d&limit=-1", "", `["d"]`},
 		step{"GET /subjects?offset=9", "", `[]`},
+		step{"GET /schemas?subjectPrefix=d&omitText=true", "", `"schema":""`},
+	)
+}
+
+// The tests of confluent-kafka-python look for these words.
+func TestMessagesBeginLikeConfluents(t *testing.T) {
+	newNode(t, &memoryLog{}).run(
+		step{"POST /subjects/a/versions", with(avro("x")), `{"id":1,`},
+		step{"POST /subjects/a/versions", with(avro("x", "y")), "Schema being registered is incompatible with an earlier schema"},
+		step{"POST /subjects/a", with("{"), "Invalid schema"},
+		step{"GET /schemas/ids/9", "", "Schema 9 not found"},
+		step{"GET /subjects/b/versions", "", `Subject \"b\" not found`},
+		step{"GET /subjects/a/versions/9", "", "Version 9 "},
+		step{"GET /subjects/a/versions/x", "", `The specified version \"x\" is not a valid version id`},
+		step{"PUT /config", `{"compatibility":"x"}`, "Invalid compatibility level"},
 	)
 }
 

@@ -150,7 +150,7 @@ func (r *Registry) putConfig(q *Request) (any, error) {
 		case complaint != "":
 			return decision{}, errorf(codeInvalidLevel, "%s; leave it out", complaint)
 		case !isLevel(wanted.Level) && (wanted.Level != "" || wanted.Normalize == nil):
-			return decision{}, errorf(codeInvalidLevel, "invalid compatibility level %.40q; use one of %s", wanted.Level, strings.Join(levels, ", "))
+			return decision{}, errorf(codeInvalidLevel, "Invalid compatibility level %.40q; use one of %s", wanted.Level, strings.Join(levels, ", "))
 		}
 		old, _ := s.settings(q.subject())
 		old = cmp.Or(old, &config{})

@@ -56,7 +56,7 @@ func (c confluent) manage() {
 	expect(must(c.client.TestCompatibility(subject, 1, text)), false)
 	_, err := c.client.Register(subject, text, false)
 	rejection, _ := errors.AsType[*rest.Error](err)
-	expect(rejection != nil && (rejection.Code == http.StatusConflict || rejection.Code/100 == http.StatusConflict), true)
+	expect(rejection != nil && rejection.Code == http.StatusConflict, true)
 	must(c.client.UpdateCompatibility(subject, schemaregistry.None))
 	expect(must(c.client.GetCompatibility(subject)) == schemaregistry.None, true)
 	must(c.client.Register(subject, text, true))
