@@ -78,11 +78,11 @@ func (s *Server) self(r *httpserver.Request) error {
 		body.CreatesTopics = s.allows(r, access.Create, access.TheCluster) || s.authorizer().AllowsSome(client, access.Create, access.Topic)
 	}
 	for _, node := range b.View().Brokers() {
-		switch {
+		switch listeners := s.advertised(node.Listeners); {
 		case node.Node != b.Node() && node.HTTPAddress != "":
 			body.OtherNodes = append(body.OtherNodes, node.HTTPAddress)
-		case node.Node == b.Node() && len(node.Listeners) > 0 && node.Listeners[0].Host != "":
-			body.Kafka = net.JoinHostPort(node.Listeners[0].Host, number(node.Listeners[0].Port))
+		case node.Node == b.Node() && len(listeners) > 0 && listeners[0].Host != "":
+			body.Kafka = net.JoinHostPort(listeners[0].Host, number(listeners[0].Port))
 		}
 	}
 	return respondValue(r, body)

@@ -182,7 +182,7 @@ func (s *Server) cluster(r *httpserver.Request) error {
 				one.Connected, one.Problem = peer.Connected, peer.Problem
 			}
 		}
-		for _, listener := range node.Listeners {
+		for _, listener := range s.advertised(node.Listeners) {
 			address := net.JoinHostPort(listener.Host, strconv.Itoa(int(listener.Port)))
 			one.Listeners = append(one.Listeners, listenerBody{Name: listener.Name, Address: address})
 		}

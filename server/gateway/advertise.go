@@ -3,12 +3,14 @@ package gateway
 import (
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // advertisedName matches the host names that a node may advertise. Those of containers may have underscores.
@@ -30,9 +32,22 @@ func (s *Server) advertise(r *httpserver.Request) error {
 			"only a node with --dev can change it; restart this one with --kafka LISTEN-ADDRESS,ADVERTISED-ADDRESS")
 	}
 	s.config.Advertise(host, port)
+	s.readvertised.Store(&meta.Listener{Host: host, Port: port})
 	s.recordChange(r, access.Alter, access.TheCluster, map[string]any{"kafka": query["kafka"]}, nil)
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
 	return nil
+}
+
+// advertised returns the registered listeners of a node as Kafka clients are told them. Only a single node can have
+// changed its address, so the change needs no node number.
+func (s *Server) advertised(registered []meta.Listener) []meta.Listener {
+	changed := s.readvertised.Load()
+	if changed == nil || len(registered) == 0 {
+		return registered
+	}
+	listeners := slices.Clone(registered)
+	listeners[0].Host, listeners[0].Port = changed.Host, changed.Port
+	return listeners
 }
 
 // parseAdvertised splits an address, and reports whether a client could connect to it.

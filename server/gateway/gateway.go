@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/membership"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 	"github.com/stela-db/stela/server/registry"
 )
@@ -158,6 +159,7 @@ type Server struct {
 	subscriptions  subscriptions
 	scans          scans
 	counted        *metrics.Gateway
+	readvertised   atomic.Pointer[meta.Listener] // see advertise; nil until then
 	unrouted       *metrics.Counter
 	backups        atomic.Int32 // that are being sent
 	verifications  atomic.Int32 // of the tier, that are running

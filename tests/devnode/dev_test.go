@@ -270,4 +270,16 @@ func TestAdvertise(t *testing.T) {
 			t.Errorf("%s advertises %s, want %s", seed, got, want)
 		}
 	}
+	for _, path := range []string{"/v1/cluster", "/v1/access/self"} {
+		r, err := http.NewRequestWithContext(bounded(t), http.MethodGet, "http://"+n.HTTP+path, http.NoBody)
+		must(t, err)
+		response, err := http.DefaultClient.Do(r)
+		must(t, err)
+		body, err := io.ReadAll(response.Body)
+		must(t, err)
+		must(t, response.Body.Close())
+		if !strings.Contains(string(body), `"`+mapped+`"`) {
+			t.Errorf("%s lacks %s: %s", path, mapped, body)
+		}
+	}
 }
