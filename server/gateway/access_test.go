@@ -395,6 +395,17 @@ func TestResponsesHaveOnlyWhatIsAllowed(t *testing.T) {
 	})
 }
 
+// A service that creates its topic at its start must not be told to ask for rights on the whole cluster.
+func TestDeniedCreationNamesThePermission(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		n.addUser("alice", "secret")
+		status, _, text := n.request(who{user: "alice", password: "secret"}, "POST", "/v1/topics", `{"name":"seats"}`, "Content-Type", "application/json")
+		if status != 403 || !strings.Contains(text, "Create on that topic") {
+			t.Errorf("%d %s", status, text)
+		}
+	})
+}
+
 func TestLogin(t *testing.T) {
 	withSecuredNode(t, func(n *securedNode) {
 		n.addUser("alice", "secret")

@@ -43,7 +43,10 @@ func mayCreateSomeTopic(s *Server, r *httpserver.Request) error {
 	if s.authorizer().AllowsSome(clientOf(r), access.Create, access.Topic) {
 		return nil
 	}
-	return s.checkClient(r, access.Create, access.TheCluster)
+	if err := s.checkClient(r, access.Create, access.TheCluster); err != nil {
+		return fmt.Errorf("a new topic needs the permission Create on that topic, or else on the cluster: %w", err)
+	}
+	return nil
 }
 
 func mayAlterTopic(s *Server, r *httpserver.Request) error {
