@@ -78,5 +78,5 @@ func junit(fixture, class string) string {
 
 func TestJUnitFixture(t *testing.T) {
 	requireTools(t)
-	runFixture(t, "JUnit", "Stela.java", junit("Stela", "AppTest"), " 1 tests successful")
+	runFixture(t, "JUnit", "Stela.java", junit("Stela", "AppTest"), " 2 tests successful")
 }
