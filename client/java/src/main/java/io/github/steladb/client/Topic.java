@@ -26,7 +26,11 @@ public final class Topic<T> {
         return name;
     }
 
-    /** Creates the topic as an event store. An existing one stays as it is, and needs no permission to create topics. */
+    /**
+     * Creates the topic as an event store. An existing one stays as it is, and needs no permission to create topics.
+     *
+     * @throws RejectedException if an ordinary topic has the name
+     */
     public void create() {
         create(Map.of());
     }
@@ -57,6 +61,22 @@ public final class Topic<T> {
         } catch (RejectedException e) {
             if (!e.kind().equals("topic-exists") && !(e.kind().equals("not-authorized") && isVisible())) {
                 throw e;
+            }
+            if (!"false".equals(configs.get("eventstore.enable"))) {
+                rejectOrdinaryTopic();
+            }
+        }
+    }
+
+    /** A Kafka client creates a missing topic as an ordinary one. A conversion cannot be undone, so that is left to a person. */
+    private void rejectOrdinaryTopic() {
+        try {
+            connection.send(Request.get(path + "/events?limit=1&after=end"));
+        } catch (RejectedException e) {
+            // Other rejections say nothing about the topic. For example, the user may only write.
+            if (e.kind().equals("not-event-store")) {
+                throw new RejectedException(e.status(), e.kind(), "topic " + name + " exists and is not an event store; a Kafka client may have"
+                    + " created it; use another name, or convert it for good with 'stela topic alter " + name + " -c eventstore.enable=true'");
             }
         }
     }
