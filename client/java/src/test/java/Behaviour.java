@@ -61,6 +61,7 @@ final class Behaviour {
         checkCommands();
         checkBurst();
         checkRecreatedTopic();
+        checkOrdinaryTopic();
         checkForeignData();
         checkSilentNode();
         checkArguments();
@@ -196,6 +197,14 @@ final class Behaviour {
         }
     }
 
+    /** A Kafka listener that starts first creates the topic as an ordinary one. */
+    private void checkOrdinaryTopic() {
+        Topic<Integer> ordinary = client.topic("ordinary", Integer.class);
+        ordinary.create(Map.of("eventstore.enable", "false"));
+        ordinary.create(Map.of("eventstore.enable", "false"));
+        Checks.expectFailure(RejectedException.class, "stela topic alter ordinary -c eventstore.enable=true", ordinary::create);
+    }
+
     private void checkArguments() {
         Map.<String, Runnable>of(
             "not in the address", () -> StelaClient.builder().nodes("https://ada:secret@127.0.0.1:1").build(),
@@ -207,7 +216,7 @@ final class Behaviour {
             "another key", () -> topic.stream("a").append(Expected.ANY, Event.of("t", 1).withKey("b")),
             "use withKey", () -> topic.append(List.of(Event.of("t", 1)), Map.of()),
             "cannot go backward", () -> topic.stream("a").subscribe(Selection.all().backward()),
-            "data is a java.lang.Long, but would be a java.lang.Integer", () -> topic.stream("a").append(Expected.ANY, Event.of("t", 1L))
+            "data is a java.lang.String, but would be a java.lang.Integer", () -> topic.stream("a").append(Expected.ANY, Event.of("t", "1"))
         ).forEach((text, action) -> Checks.expectFailure(IllegalArgumentException.class, text, action));
     }
 }

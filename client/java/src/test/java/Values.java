@@ -26,6 +26,8 @@ import java.util.function.Supplier;
 
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.core.type.TypeReference;
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.JsonNodeFactory;
 import io.github.steladb.client.ConflictException;
 import io.github.steladb.client.Event;
 import io.github.steladb.client.EventStream;
@@ -99,8 +101,14 @@ final class Values {
 
         TypeReference<Object> untyped = new TypeReference<>() {};
         kept(untyped, Map.of("a", List.of(1, 1.5, Long.MAX_VALUE, true, "text")));
-        List.of(5L, 0.1f, Double.NaN, new BigDecimal("1.10"), 'c', Instant.EPOCH, Set.of(1), Map.of(1, 2), new Closed(), List.of(new byte[1]))
+        List.of(0.1f, Double.NaN, new BigDecimal("1.10"), 'c', Instant.EPOCH, Set.of(1), Map.of(1, 2), new Closed(), List.of(new byte[1]))
             .forEach(value -> refused(untyped, value));
+
+        Map<String, Object> integers = Map.of("a", List.of(5L, (short) -6, BigInteger.TEN, 1L << 40));
+        Checks.expect(Map.of("a", List.of(5, -6, 10, 1L << 40)), roundTrip(untyped, Event.of("t", integers)).data());
+        TypeReference<JsonNode> tree = new TypeReference<>() {};
+        Checks.expect(5L, roundTrip(tree, Event.of("t", JsonNodeFactory.instance.objectNode().put("a", 5L))).data().get("a").longValue());
+        refused(tree, JsonNodeFactory.instance.objectNode().put("a", new BigDecimal("0.12345678901234567890123")));
     }
 
     private void checkTimes() {

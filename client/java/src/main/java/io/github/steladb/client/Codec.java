@@ -100,11 +100,12 @@ final class Codec<T> {
         return members;
     }
 
-    T decode(WireEvent event) {
+    T decode(WireEvent event, String key) {
         try {
             return read(event);
         } catch (IOException e) {
-            throw new StelaException("cannot read the data of event " + event.text("id") + " at version " + event.version() + ": " + reason(e), e);
+            String place = "event " + event.text("id") + " at version " + event.version() + " of stream " + key;
+            throw new StelaException("cannot read the data of " + place + ": " + reason(e), e);
         }
     }
 

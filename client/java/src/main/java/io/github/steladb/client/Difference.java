@@ -2,12 +2,15 @@ package io.github.steladb.client;
 
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
+import java.math.BigInteger;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
+
+import com.fasterxml.jackson.databind.JsonNode;
 
 /** Compares a value with the one that was read back. Unlike equals, it looks into arrays, and into classes that do not define equals. */
 final class Difference {
@@ -17,6 +20,12 @@ final class Difference {
     static String between(String path, Object written, Object read) {
         // Both directions count, because a Date equals a Timestamp that has more digits.
         if (Objects.deepEquals(written, read) && Objects.deepEquals(read, written) && (written == null || !isUnlikeArray(written, read))) {
+            return null;
+        }
+        if (areEqualIntegers(written, read)) {
+            return null;
+        }
+        if (written instanceof JsonNode tree && read instanceof JsonNode other && tree.equals(Difference::compareLeaves, other)) {
             return null;
         }
         if (written instanceof List<?> list && read instanceof List<?> other) {
@@ -38,6 +47,19 @@ final class Difference {
             return betweenElements(path, array, (Object[]) read);
         }
         return written instanceof Record || !definesEquals(written.getClass()) ? betweenFields(path, written, read) : changed(path, written);
+    }
+
+    /** Where no class is declared, Jackson chooses one by the number's size. Whether an append throws must not depend on that size. */
+    private static boolean areEqualIntegers(Object written, Object read) {
+        return isInteger(written) && isInteger(read) && written.toString().equals(read.toString());
+    }
+
+    private static boolean isInteger(Object value) {
+        return value instanceof Long || value instanceof Integer || value instanceof Short || value instanceof Byte || value instanceof BigInteger;
+    }
+
+    private static int compareLeaves(JsonNode written, JsonNode read) {
+        return written.equals(read) || areEqualIntegers(written.numberValue(), read.numberValue()) ? 0 : 1;
     }
 
     /** Objects.deepEquals takes a String[] and an Object[] for equal. */

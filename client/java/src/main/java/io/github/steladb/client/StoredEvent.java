@@ -24,12 +24,12 @@ public final class StoredEvent<T> {
      * @throws StelaException if the data does not fit the class, or no subclass of a sealed type has the event's type
      */
     public T data() {
-        return codec.decode(wire);
+        return codec.decode(wire, key);
     }
 
     /** Decodes the data as another class, such as {@code JsonNode}. */
     public <U> U data(Class<U> kind) {
-        return codec.as(kind).decode(wire);
+        return codec.as(kind).decode(wire, key);
     }
 
     public String id() {
