@@ -74,7 +74,7 @@ func registryProblem(err error) error {
 	if !ok {
 		return err
 	}
-	p := newProblem(e.Status, "schema-registry", "the schema registry cannot serve the request", "%s", e.Message)
+	p := &problem{Status: e.Status, Title: "the schema registry cannot serve the request", Detail: e.Message} // The code takes the place of a type.
 	p.Members = []httpserver.Member{{Name: codeMember, Value: []byte(strconv.Itoa(e.Code))}}
 	if e.Status == fasthttp.StatusServiceUnavailable {
 		p.RetryAfter = 1
