@@ -35,6 +35,8 @@ var (
 	errLongName = LimitError(fmt.Sprintf("a name is longer than %d bytes", maxNameBytes))
 	errTooLarge = errors.New("the data is too large to decode")
 	errMismatch = errors.New("the data does not fit the schema")
+
+	errAmbiguous = errors.New("serializers disagree on the index of a message that is nested after a map")
 )
 
 // A LimitError names the limit that a schema exceeds. It wraps schemas.ErrTooLarge.

@@ -146,6 +146,33 @@ func TestExamples(t *testing.T) {
 	}
 }
 
+// Python's and Go's serializers count the entries of maps among the nested messages, and JavaScript's does not.
+func TestMessageAfterMap(t *testing.T) {
+	decode := compile(t, "PROTOBUF", `syntax = "proto3"; message Sale {
+		message Opened { string by = 1; }
+		map<string, int64> counts = 1;
+		message Paid { int64 cents = 1; string card = 2; }
+		message Refunded { int64 refund = 1; bool full = 2; }
+	}`)
+	for _, test := range []struct {
+		index      int64
+		data, want string
+	}{
+		{0, field(1, "a"), `{"by":"a"}`},
+		{1, "\x08\x05", `{"cents":5,"card":""}`},
+		{2, field(2, "visa"), `{"cents":0,"card":"visa"}`},
+		{2, "\x10\x01", `{"refund":0,"full":true}`},
+		{2, "\x08\x05", ""},
+		{2, "\x18\x05", ""},
+		{3, "\x08\x05", `{"refund":5,"full":false}`},
+	} {
+		text, _, err := decode([]byte(long(2) + long(0) + long(test.index) + test.data))
+		if string(text) != test.want || test.want == "" && !errors.Is(err, errAmbiguous) {
+			t.Errorf("index %d with %q: got %s, %v; want %q", test.index, test.data, text, err, test.want)
+		}
+	}
+}
+
 func TestHostileData(t *testing.T) {
 	doubling := nest(40, `{"type":"record","name":"R0","fields":[]}`, func(i int, inner string) string {
 		return fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s,"default":{}},{"name":"b","type":"R%d","default":{}}]}`, i+1, inner, i)

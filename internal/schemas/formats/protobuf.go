@@ -2,6 +2,8 @@ package formats
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -29,7 +31,30 @@ type protobufReader struct {
 }
 
 // selectMessage reads the indexes that lead from a file to one of its messages, and returns the data after them.
-func (r *protobufReader) selectMessage(file protoreflect.FileDescriptor, data []byte) (message protoreflect.MessageDescriptor, _ []byte) {
+// Some serializers count the entries that the compiler adds for maps among the nested messages, and others do
+// not. A record does not say which, so only its data can decide if the two ways lead to different messages.
+func (r *protobufReader) selectMessage(file protoreflect.FileDescriptor, data []byte) (protoreflect.MessageDescriptor, []byte) {
+	declared, rest := r.followIndexes(file, data, false)
+	compiled, compiledRest := r.followIndexes(file, data, true)
+	switch {
+	case declared == nil && compiled == nil:
+		r.mismatch("its message indexes name no message")
+	case declared == nil:
+		return compiled, compiledRest
+	case compiled == nil || compiled.FullName() == declared.FullName():
+	default:
+		fitsDeclared, fitsCompiled := r.fits(declared, rest), r.fits(compiled, rest)
+		if fitsDeclared == fitsCompiled {
+			r.fail(fmt.Errorf("%w, so the data may be a %s or a %s", errAmbiguous, compiled.FullName(), declared.FullName()))
+		} else if fitsCompiled {
+			return compiled, rest
+		}
+	}
+	return declared, rest
+}
+
+// followIndexes returns the message that the indexes name and the data after them, or nil if they name none.
+func (r *protobufReader) followIndexes(file protoreflect.FileDescriptor, data []byte, countsEntries bool) (message protoreflect.MessageDescriptor, _ []byte) {
 	next := func() int64 {
 		n, size := binary.Varint(data)
 		if size <= 0 {
@@ -44,28 +69,35 @@ func (r *protobufReader) selectMessage(file protoreflect.FileDescriptor, data []
 		if count > 0 {
 			index = next()
 		}
-		if index < 0 || index >= int64(messages.Len()) {
-			r.mismatch("its message indexes name no message")
-			break
-		}
-		message = declaredMessage(messages, int(index))
 		r.spend(messages.Len())
+		if message = messageAt(messages, index, countsEntries); message == nil || message.IsMapEntry() {
+			return nil, nil
+		}
 		messages = message.Messages()
 	}
 	return message, data
 }
 
-// declaredMessage counts only the messages in the schema's text, without the entries that the compiler adds
-// for maps. An index beyond those comes from a serializer that has counted the entries too.
-func declaredMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
-	for i, declared := 0, 0; i < messages.Len(); i++ {
-		if m := messages.Get(i); !m.IsMapEntry() {
-			if declared++; declared > index {
+func messageAt(messages protoreflect.MessageDescriptors, index int64, countsEntries bool) protoreflect.MessageDescriptor {
+	for i := range messages.Len() {
+		if m := messages.Get(i); countsEntries || !m.IsMapEntry() {
+			if index == 0 {
 				return m
 			}
+			index--
 		}
 	}
-	return messages.Get(index)
+	return nil
+}
+
+// fits reports whether data is valid for a message, and has only its fields.
+func (r *protobufReader) fits(descriptor protoreflect.MessageDescriptor, data []byte) bool {
+	trial := protobufReader{writer: &writer{work: r.work}}
+	message := trial.parse(descriptor, data)
+	if r.work = trial.work; !errors.Is(trial.err, errMismatch) {
+		r.fail(trial.err) // An exceeded limit says nothing about the type.
+	}
+	return message != nil && len(message.GetUnknown()) == 0
 }
 
 func (r *protobufReader) spend(work int) {
@@ -75,16 +107,23 @@ func (r *protobufReader) spend(work int) {
 }
 
 func (r *protobufReader) convert(descriptor protoreflect.MessageDescriptor, data []byte) {
+	if message := r.parse(descriptor, data); message != nil {
+		r.message(message)
+	}
+}
+
+// parse returns nil after it has made the writer fail.
+func (r *protobufReader) parse(descriptor protoreflect.MessageDescriptor, data []byte) *dynamicpb.Message {
 	if r.measure(descriptor, data, r.depth); !r.ok() {
-		return
+		return nil
 	}
 	message := dynamicpb.NewMessage(descriptor)
 	// Without a resolver's types, extensions stay unknown fields, as measure assumes.
 	if err := (proto.UnmarshalOptions{AllowPartial: true, Resolver: new(protoregistry.Types)}).Unmarshal(data, message); err != nil {
 		r.mismatch("%v", err)
-		return
+		return nil
 	}
-	r.message(message)
+	return message
 }
 
 // measure checks the size and the depth of a message before memory is allocated for it.
