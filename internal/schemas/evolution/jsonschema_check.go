@@ -12,7 +12,6 @@ import (
 type jsonCheck struct {
 	*check
 	isQuiet bool // while it tries one of several proofs; then the first failure ends the attempt, without a reason
-	isExact bool // while a proof is about what a schema rejects; then defaults do not stand in for missing properties
 
 	// A claim counts as true while it is being proved, since it can recur only for a part of the value. The trail
 	// has the true claims in order, so that those which may rest on a failed one can be withdrawn.
@@ -28,7 +27,6 @@ type jsonCheck struct {
 type claim struct {
 	reader, equal *node
 	writers       string
-	isExact       bool
 }
 
 type compiledPattern struct {
@@ -157,7 +155,7 @@ func (j *jsonCheck) descend(part string, reader *node, writers ...*node) bool {
 		}
 		list = binary.BigEndian.AppendUint32(list, j.numbers[writer])
 	}
-	return j.assume(claim{reader: reader, writers: string(list), isExact: j.isExact}, part, func() bool {
+	return j.assume(claim{reader: reader, writers: string(list)}, part, func() bool {
 		return j.covers(reader, j.narrow(term{kinds: allKinds}, writers...))
 	})
 }
@@ -203,8 +201,8 @@ func (j *jsonCheck) split(reader *node, t term) bool {
 
 // isEmpty proves that a term of one kind has no values.
 func (j *jsonCheck) isEmpty(t term) bool {
-	defer func(wasQuiet, wasExact bool) { j.isQuiet, j.isExact = wasQuiet, wasExact }(j.isQuiet, j.isExact)
-	j.isQuiet, j.isExact = true, true
+	defer func(was bool) { j.isQuiet = was }(j.isQuiet)
+	j.isQuiet = true
 	if !j.spend(len(t.atoms)) {
 		return false
 	}

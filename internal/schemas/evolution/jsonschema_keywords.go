@@ -206,12 +206,8 @@ func (j *jsonCheck) allowsRequired(reader *node, t term) bool {
 		if slices.ContainsFunc(t.atoms, func(atom *node) bool { _, found := slices.BinarySearch(atom.required, name); return found }) {
 			continue
 		}
-		declared := reader.properties[name]
-		if !j.isExact && declared != nil && declared.fallback != nil && j.quietly(func() bool { return j.descend("", declared, declared.fallback) }) {
-			continue
-		}
 		j.enter(propertyPart(name))
-		ok = j.fail("the reader requires this property and has no valid default for it, and the writer may leave it out")
+		ok = j.fail("the reader requires this property, and the writer may leave it out; make it optional, because validators do not fill in defaults")
 		j.leave()
 	}
 	return ok

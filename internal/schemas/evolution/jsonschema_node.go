@@ -63,7 +63,6 @@ type node struct {
 	key       [32]byte
 	text      string // of a string, or else what reasons show
 
-	fallback *node // the literal of the default
 	// unjudged names a keyword for which only equal nodes are compared. It restricts the kinds in unjudgedKinds.
 	unjudged      string
 	unjudgedKinds kinds
@@ -211,9 +210,6 @@ func fillScalars(n *node, s *jsonschema.Schema) {
 		if n.format = s.Format.Name; n.format != "regex" {
 			n.validate = s.Format.Validate
 		}
-	}
-	if s.Default != nil {
-		n.fallback = literal(*s.Default)
 	}
 	if s.Enum != nil {
 		n.restrict(s.Enum.Values)

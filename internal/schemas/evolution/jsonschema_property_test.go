@@ -10,7 +10,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The schemas have no defaults, because the validator does not fill them in.
 func TestCompatibleJSONSchemaReadsValues(t *testing.T) {
 	checkPairs(t, "JSON", generateJSONSchema, func(t *rapid.T, reader, writer string, random *rand.Rand) string {
 		read, written := validator(t, reader), validator(t, writer)

@@ -54,8 +54,8 @@ var jsonChanges = []change{
 	{"open object", open(stringA), open(stringA + "," + stringB), "b: the writer allows any value for this property", ""},
 	{"opened", closed(stringA), open(stringA), "", "the top level: the reader's object is closed"},
 	{"required", closed(stringA), with(closed(stringA), `"required":["a"]`), "a: the reader requires this property", ""},
-	{"required with default", closed(""), with(closed(`"a":{"type":"string","default":""}`), `"required":["a"]`), "", "a: the writer may have"},
-	{"wrong default", closed(""), with(closed(`"a":{"type":"string","default":null}`), `"required":["a"]`), "a: the reader requires", "a"},
+	{"required with default", closed(""), with(closed(`"a":{"type":"string","default":""}`), `"required":["a"]`), "a: the reader requires", "a: the writer may have"},
+	{"optional with default", closed(""), closed(`"a":{"type":"string","default":""}`), "", "a: the writer may have"},
 	{"number", open(`"a":{"type":"integer"}`), open(`"a":{"type":"number"}`), "", "a: the reader does not allow the writer's number"},
 	{"nullable", open(stringA), open(`"a":{"anyOf":[{"type":"string"},{"type":"null"}],"default":null}`), "", "a: the reader does not allow the writer's null"},
 	{"list of types", `{"type":["string","null"]}`, jacksonOptional(`{"type":"string"}`), "", ""},
@@ -105,7 +105,7 @@ var jsonChanges = []change{
 	},
 	{"Jackson", jacksonAddress(stringA), jacksonAddress(stringA + `,"zip":` + jacksonOptional(`{"type":"string"}`)), "", "address.zip: the writer may have"},
 	{"pydantic", pydanticPets("cat", "dog"), pydanticPets("cat", "fish", "dog"), "", "pet: no branch"},
-	{"zod", closed(zodEmail), with(closed(zodEmail+`,"tags":{"type":"array","items":{"type":"string"},"default":[]}`), `"required":["tags"]`), "", "tags"},
+	{"zod", closed(zodEmail), with(closed(zodEmail+`,"tags":{"type":"array","items":{"type":"string"},"default":[]}`), `"required":["tags"]`), "tags: the reader requires", "tags"},
 	{"Kafka Connect", connectUnion(""), connectUnion("," + stringA), "", "a: the writer may have"},
 }
 
