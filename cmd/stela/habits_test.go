@@ -54,7 +54,7 @@ func TestSuggestions(t *testing.T) {
 		"topic create t --partition 3":              "try --partitions;",
 		"consume --topic t":                         "give the topic as an argument, as in 'stela consume TOPIC';",
 		"consume t --max-messages 1":                "try --count;",
-		"consume t --from-begining":                 "try --from-beginning;",
+		"consume t --from-beginnin":                 "try --from-beginning;",
 		"consume t -o beginning":                    "try --offset or --from-beginning;",
 		"consume t -ec1":                            "try --exit;",
 		"-b n:1 -C -t t":                            "try 'stela consume TOPIC';",

@@ -63,7 +63,7 @@ func TestRegistryRoutesNeedPermissions(t *testing.T) {
 		for _, route := range registry.Routes() {
 			line := route.Method + " /schema-registry" + names.Replace(route.Path)
 			n.expect(who{}, line, intSchema, 401, `{"error_code":40101,`)
-			if want, ok := open[route.Path]; ok && route.Method == "GET" {
+			if want, ok := open[route.Path]; ok && route.Method == http.MethodGet {
 				n.expect(who{user: "eve", password: "secret"}, line+"/", "", 200, want)
 			} else {
 				n.expect(who{user: "eve", password: "secret"}, line, intSchema, 403, `{"error_code":40301,`)

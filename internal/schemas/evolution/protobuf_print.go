@@ -36,11 +36,11 @@ func printDescriptor(sources []schemas.Source, serialized []byte) (string, error
 	if proto.Unmarshal(serialized, declared) != nil || len(serialized) == 0 || len(declared.ProtoReflect().GetUnknown()) > 0 {
 		return "", errNoDescriptor
 	}
-	imports := `syntax = "proto3";`
+	imports := []byte(`syntax = "proto3";`)
 	for _, path := range declared.GetDependency() {
-		imports += fmt.Sprintf("import %q;", path)
+		imports = fmt.Appendf(imports, "import %q;", path)
 	}
-	importer, _, err := linkText(sources, imports)
+	importer, _, err := linkText(sources, string(imports))
 	if err != nil {
 		return "", err
 	}
