@@ -38,7 +38,7 @@ func TestDenialsNameThePermission(t *testing.T) {
 		"topic export t " + dir + "/export", "topic import imported " + dir + "/export",
 		"topic alter t -p 2 -c retention.ms=86400000", "topic trim t --before end --yes", "topic delete t",
 		"schema register t-value " + admin.write("t.avsc", orderSchema), "schema show t-value", "schema compatibility t-value --set NONE",
-		"schema compatibility --global --set FULL", "schema delete t-value",
+		"schema compatibility --global --set FULL", "schema delete t-value", "schema register shop/t.proto " + admin.write("t.proto", "message T {}"),
 		"acl list", "acl allow bob read --topic t", "user list", "quota list", "cluster config get", "cluster config set log.retention.ms=86400000",
 	} {
 		name := fmt.Sprint("user", i)

@@ -68,16 +68,16 @@ CLIENTS = [
 def prepare(cluster: Cluster) -> None:
     includes = [f"-I{SCHEMAS}", f"-I{sysconfig.get_path('purelib')}", "--include_imports"]
     outputs = [f"--python_out={cluster.work}", f"--descriptor_set_out={cluster.work}/descriptors"]
-    run(sys.executable, "-m", "grpc_tools.protoc", *includes, *outputs, "customer.proto", "order.proto")
+    run(sys.executable, "-m", "grpc_tools.protoc", *includes, *outputs, "shop/customer.proto", "order.proto")
     sys.path.append(str(cluster.work))
     for subject, file in REFERENCES.items():
         cluster.stela("schema", "register", subject, SCHEMAS / file)
     references = ",".join(REFERENCES)
     for name in (client.name for client in CLIENTS):
-        producing = [f"write --topic {name}-*,customer.proto", f"read --topic {references}"]
+        producing = [f"write --topic {name}-*,shop/*", f"read --topic {references}"]
         cluster.add_user(name, *producing, f"delete alter-configs --topic {name}-managed")
     topics = ",".join(f"{client.name}-*" for client in CLIENTS)
-    cluster.add_user("reader", f"read --topic {topics},{references},customer.proto --group reader")
+    cluster.add_user("reader", f"read --topic {topics},{references},shop/* --group reader")
 
 
 def produce(cluster: Cluster, user: str, lines: list[str]) -> list[str]:
@@ -134,7 +134,7 @@ def main() -> None:
             assert read == [f"{topic},7,Zoë" for topic in wanted], read
             print(f"ok: {client.name} reads {len(wanted)} topics through another node")
         # Some clients send it as a descriptor, and others as text.
-        assert cluster.get(2, "/schema-registry/subjects/customer.proto/versions") == [1]
+        assert cluster.get(2, "/schema-registry/subjects/shop%2Fcustomer.proto/versions") == [1]
         decodable = [topic for topic in topics if CLIENTS[0].reads(topic)]
         for topic in decodable:
             check_stela(cluster, topic)

@@ -27,7 +27,8 @@ func CheckPrincipal(principal string) error {
 	return nil
 }
 
-var topicName = regexp.MustCompile(`^[a-zA-Z0-9._-]+$`)
+// topicName allows slashes, because the ACLs of topics also cover subjects, and that of a Protobuf import is its path.
+var topicName = regexp.MustCompile(`^[a-zA-Z0-9._/-]+$`)
 
 // CheckACLTopic returns an error for a name or prefix that matches no possible topic.
 func CheckACLTopic(name string, isPrefix bool) error {

@@ -41,7 +41,7 @@ func (f franz) write() []record {
 	}
 	add("avro", "order.avsc", "shop.Customer", nil, func(schema sr.Schema) ([]byte, error) { return avro.Marshal(f.parseAvro(schema), order) })
 	add("json", "order.json", "customer.json", nil, func(sr.Schema) ([]byte, error) { return json.Marshal(order) })
-	add("protobuf", "order.proto", "customer.proto", []int{0}, func(sr.Schema) ([]byte, error) { return proto.Marshal(protobufOrder()) })
+	add("protobuf", "order.proto", "shop/customer.proto", []int{0}, func(sr.Schema) ([]byte, error) { return proto.Marshal(protobufOrder()) })
 	f.manage(context.Background())
 	return records
 }

@@ -36,10 +36,10 @@ async function manage() {
 }
 
 if (process.argv[2] === 'write') {
-  const protobuf = 'syntax = "proto3"; package shop; import "customer.proto"; message Order { int32 id = 1; Customer customer = 3; }';
+  const protobuf = 'syntax = "proto3"; package shop; import "shop/customer.proto"; message Order { int32 id = 1; Customer customer = 3; }';
   await serialize(SchemaType.AVRO, readFileSync('order.avsc', 'utf8'), 'shop.Customer');
   await serialize(SchemaType.JSON, readFileSync('order.json', 'utf8'), 'customer.json');
-  await serialize(SchemaType.PROTOBUF, protobuf, 'customer.proto');
+  await serialize(SchemaType.PROTOBUF, protobuf, 'shop/customer.proto');
   await manage();
 } else {
   await readAll((_topic, value) => registry.decode(value));
