@@ -66,7 +66,10 @@ func (v *View) checkHoldsSchemas(partitions int, configs map[string]string) erro
 // checkSchemaRegistry rejects a new value on which the nodes would disagree, or with which the registry could not work.
 func (v *View) checkSchemaRegistry(t *alterTarget, configs map[string]string) error {
 	value, isSet := configs[KeySchemaRegistry]
-	if !isSet || value == t.configs[KeySchemaRegistry] {
+	if !isSet {
+		return v.checkRegistryStaysOn(t)
+	}
+	if value == t.configs[KeySchemaRegistry] {
 		return nil
 	}
 	if t.node != allNodes {
@@ -76,4 +79,15 @@ func (v *View) checkSchemaRegistry(t *alterTarget, configs map[string]string) er
 		return v.CheckHoldsSchemas(v.TopicByName(schemasTopic))
 	}
 	return nil
+}
+
+// checkRegistryStaysOn is for a request that leaves the registry's config unset. A tool that prunes undeclared
+// configs would otherwise turn the registry off, and then delete its topic as undeclared too.
+func (v *View) checkRegistryStaysOn(t *alterTarget) error {
+	wasOn, _ := parseBool(t.configs[KeySchemaRegistry])
+	staysOn, _ := parseBool(v.config.BrokerConfigs[KeySchemaRegistry])
+	if !wasOn || staysOn || v.TopicByName(schemasTopic) == nil {
+		return nil
+	}
+	return fmt.Errorf("the schema registry is in use, and would stop without %s; keep that config, or set it to false: %w", KeySchemaRegistry, ErrPolicyViolation)
 }
