@@ -47,6 +47,16 @@ func (a *Authorizer) Allows(c *Client, o Operation, resource Resource) bool {
 	return rules.allows(c.Principal, c.Host, o, resource) || a.isOpen(c, rules, resource)
 }
 
+// AllowsThrough is Allows, but also accepts an ACL for another resource that stands for this one. That never
+// overrides a deny, and it does not count that the other resource is open for lack of ACLs.
+func (a *Authorizer) AllowsThrough(c *Client, o Operation, resource, other Resource) bool {
+	if a.Allows(c, o, resource) {
+		return true
+	}
+	rules := a.Rules()
+	return rules.allows(c.Principal, c.Host, o, other) && !rules.denies(c.Principal, c.Host, o, resource)
+}
+
 // isOpen reports whether AllowWithoutACL applies.
 func (a *Authorizer) isOpen(c *Client, rules *Rules, resource Resource) bool {
 	if !a.AllowWithoutACL || c.Principal == Anonymous || resource.isAuditLog() || resource.Type == User || resource.Type == DelegationToken {

@@ -82,6 +82,17 @@ func (r *Rules) allows(p Principal, host string, o Operation, resource Resource)
 	return allowed
 }
 
+func (r *Rules) denies(p Principal, host string, o Operation, resource Resource) bool {
+	for acls := range r.about(resource) {
+		for i := range acls {
+			if a := &acls[i]; a.Permission == Deny && a.covers(o) && a.matches(p, host) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // about yields the ACLs whose patterns match a resource.
 func (r *Rules) about(resource Resource) iter.Seq[[]ACL] {
 	return func(yield func([]ACL) bool) {

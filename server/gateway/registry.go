@@ -108,6 +108,11 @@ func (c registryCaller) Allows(o access.Operation, resource access.Resource) boo
 	return c.server.allows(c.request, o, resource)
 }
 
+func (c registryCaller) AllowsThrough(o access.Operation, resource, other access.Resource) bool {
+	control := c.server.config.Access
+	return control == nil || control.Authorizer.AllowsThrough(clientOf(c.request), o, resource, other)
+}
+
 func (c registryCaller) Check(o access.Operation, resource access.Resource) error {
 	return c.server.checkClient(c.request, o, resource)
 }

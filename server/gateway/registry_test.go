@@ -118,6 +118,54 @@ func TestRegistryPermissionsFollowTopics(t *testing.T) {
 	}, withRegistry)
 }
 
+// A permission that happens to cover _schemas must not reach the subjects of a topic that ACLs protect.
+func TestRegistryKeepsProtectedTopicsClosed(t *testing.T) {
+	deny := kadm.NewACLs().Deny("User:eve").DenyHosts().Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral).Topics("pay")
+	for name, test := range map[string]struct {
+		acls        []*kadm.ACLBuilder
+		withoutACLs bool
+	}{
+		"wildcard and deny": {acls: []*kadm.ACLBuilder{acl("eve", "*", kadm.OpAll), deny}},
+		"_schemas and deny": {acls: []*kadm.ACLBuilder{acl("eve", "_schemas", kadm.OpAll), deny}},
+		"open without ACLs": {acls: []*kadm.ACLBuilder{acl("ann", "pay", kadm.OpAll)}, withoutACLs: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSecuredNode(t, func(n *securedNode) {
+				n.addUser("eve", "secret")
+				for _, b := range test.acls {
+					n.allow(b)
+				}
+				eve := who{user: "eve", password: "secret"}
+				n.expect(who{certificate: true}, "POST /schema-registry/subjects/pay-value/versions", intSchema, 200, "")
+				n.expect(eve, "GET /schema-registry/schemas/ids/1", "", 403, "no topic that you may read")
+				n.expect(eve, "GET /schema-registry/subjects", "", 200, "[]")
+				n.expect(eve, "POST /schema-registry/subjects/pay-value/versions", `{"schema":"\"long\""}`, 403, "")
+				n.expect(eve, "PUT /schema-registry/mode/pay-value", `{"mode":"READONLY"}`, 403, "")
+				n.expect(eve, "DELETE /schema-registry/subjects/pay-value", "", 403, "")
+				n.expect(eve, "POST /schema-registry/subjects/other-value/versions", intSchema, 200, "")
+			}, withRegistry, func(c *server.Config) {
+				c.BrokerConfigs["allow.everyone.if.no.acl.found"] = fmt.Sprint(test.withoutACLs)
+			})
+		})
+	}
+}
+
+func TestRegistryNamesTheTopicOfADeniedIDOnlyInTheAuditLog(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		n.addUser("eve", "secret")
+		admin := who{certificate: true}
+		n.expect(admin, "POST /schema-registry/subjects/payroll-value/versions", intSchema, 200, "")
+		for _, path := range []string{"ids/1", "ids/1/subjects", "guids/" + intGUID} {
+			status, _, text := n.request(who{user: "eve", password: "secret"}, "GET", "/schema-registry/schemas/"+path, "")
+			if status != 403 || strings.Contains(text, "payroll") || strings.Contains(text, "_schemas") {
+				n.t.Errorf("%s: %d %s", path, status, text)
+			}
+		}
+		time.Sleep(2 * time.Minute) // Denials are written in the background.
+		n.expect(admin, "GET /v1/topics/__audit_log/records?limit=200", "", 200, `\"resourceName\":\"payroll\",\"allowed\":false`)
+	}, withRegistry)
+}
+
 func TestRegistryOwnsItsTopicWhileItIsOn(t *testing.T) {
 	withSecuredNode(t, func(n *securedNode) {
 		admin := who{certificate: true}
@@ -137,6 +185,14 @@ func TestRegistryOwnsItsTopicWhileItIsOn(t *testing.T) {
 		n.expect(admin, "PATCH"+topic, `{"configs":{"cleanup.policy":"compact,delete"}}`, 422, "cleanup.policy=compact")
 		n.expect(admin, "PATCH"+topic, `{"partitions":2}`, 422, "built-in schema registry")
 		n.expect(admin, "DELETE"+topic, "", 422, "built-in schema registry")
+		// A tool that prunes undeclared configs must not expose the topic to its pruning of undeclared topics.
+		unset := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: "schema.registry.enable"}}
+		if results, err := n.admin.AlterBrokerConfigs(n.t.Context(), unset); err != nil || results[0].Err == nil {
+			n.t.Errorf("delete the config: %+v, %v", results, err)
+		}
+		if results, err := n.admin.AlterBrokerConfigsState(n.t.Context(), nil); err != nil || results[0].Err == nil {
+			n.t.Errorf("replace all configs: %+v, %v", results, err)
+		}
 		var before kadm.Offsets
 		before.AddOffset("_schemas", 0, 2, -1)
 		if trimmed, err := n.admin.DeleteRecords(n.t.Context(), before); err != nil || trimmed.Error() == nil {
@@ -145,6 +201,9 @@ func TestRegistryOwnsItsTopicWhileItIsOn(t *testing.T) {
 		n.expect(admin, "POST /schema-registry/subjects/large/versions", `{"schema":"\"long\"","metadata":{"sensitive":["`+strings.Repeat("x", 2<<20)+`"]}}`, 422, "42209")
 		if err := n.turnRegistry(false); err != nil {
 			n.t.Fatal(err)
+		}
+		if results, err := n.admin.AlterBrokerConfigs(n.t.Context(), unset); err != nil || results[0].Err != nil {
+			n.t.Errorf("delete the config while it is false: %+v, %v", results, err)
 		}
 		n.expect(admin, "DELETE"+topic, "", 204, "")
 		if err := n.turnRegistry(true); err != nil {

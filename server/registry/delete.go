@@ -105,7 +105,7 @@ func (q *Request) checkUnreferenced(s *state, targets []*version) error {
 	if readable := sorted(q.readable(referrers)); len(readable) > 0 {
 		return errorf(codeReferenced, "%s refers to it; delete that first, in the same way", readable[0])
 	}
-	return errorf(codeReferenced, "a subject that you may not read refers to it")
+	return errorf(codeReferenced, "a subject that you may not read refers to it; an administrator can find that one with the route referencedby")
 }
 
 // erase returns the records that delete versions permanently. The notes come first, so that a copy which ends

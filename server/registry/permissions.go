@@ -10,6 +10,8 @@ import (
 // A Caller is the client of a request.
 type Caller interface {
 	Allows(access.Operation, access.Resource) bool
+	// AllowsThrough is Allows, but also accepts an ACL for the other resource unless one denies the first.
+	AllowsThrough(o access.Operation, resource, other access.Resource) bool
 	// Check is Allows with an error, and records a denial in the audit log.
 	Check(access.Operation, access.Resource) error
 	// Changed records a change in the audit log.
@@ -25,6 +27,11 @@ type permission struct {
 
 func (p permission) Error() string { return fmt.Sprintf("may not %s %s", p.operation, p.resource) }
 
+// A hiddenPermission is what the caller lacks to read a schema by its id. Only the audit log may name the topic.
+type hiddenPermission struct{ permission }
+
+func (h hiddenPermission) Unwrap() error { return h.permission }
+
 // administration covers the global settings and imports, which affect the ids of all subjects.
 var administration = permission{access.Alter, access.TheCluster}
 
@@ -39,8 +46,10 @@ func onSubject(o access.Operation, subject string) permission {
 
 // has also accepts the same operation on the registry's own topic, which stands for all subjects.
 func (q *Request) has(p permission) bool {
-	all := onTopic(p.operation, schemas.Topic)
-	return q.Caller.Allows(p.operation, p.resource) || p.resource.Type == access.Topic && q.Caller.Allows(all.operation, all.resource)
+	if p.resource.Type != access.Topic {
+		return q.Caller.Allows(p.operation, p.resource)
+	}
+	return q.Caller.AllowsThrough(p.operation, p.resource, access.Resource{Type: access.Topic, Name: schemas.Topic})
 }
 
 func (q *Request) require(p permission) error {

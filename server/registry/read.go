@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/server/access"
 )
 
@@ -47,14 +46,16 @@ func (q *Request) named(s *state) ([]*version, error) {
 	if err != nil {
 		return nil, err
 	}
-	if uses = q.readable(uses); len(uses) == 0 {
-		return nil, errNoSubjectReadable
+	readable := q.readable(uses)
+	if len(readable) == 0 {
+		return nil, noneReadable(uses)
 	}
-	return uses, nil
+	return readable, nil
 }
 
-// errNoSubjectReadable does not name the schema's subjects, which the caller may not know.
-var errNoSubjectReadable = onTopic(access.Read, schemas.Topic)
+func noneReadable(uses []*version) error {
+	return hiddenPermission{onSubject(access.Read, uses[0].subject)}
+}
 
 func (q *Request) allNamed(s *state) (uses []*version, _ error) {
 	name := cmp.Or(q.Variable("id"), q.Variable("guid"))
@@ -78,7 +79,7 @@ func (r *Registry) getSchema(q *Request) (any, error) {
 			return nil, err
 		}
 		if !slices.ContainsFunc(uses, func(v *version) bool { return q.mayRead(v.subject) }) {
-			return nil, errNoSubjectReadable
+			return nil, noneReadable(uses)
 		}
 		return r.present(q, s, &version{schema: last(uses).schema})
 	})

@@ -85,7 +85,11 @@ func (r *Registry) Serve(route *Route, q *Request) ([]byte, error) {
 	}
 	result, err := route.handle(r, q)
 	if lacking, ok := errors.AsType[permission](err); ok {
-		if err = q.Caller.Check(lacking.operation, lacking.resource); err == nil { // The ACLs have just changed.
+		_, hidden := errors.AsType[hiddenPermission](err)
+		switch err = q.Caller.Check(lacking.operation, lacking.resource); {
+		case hidden:
+			err = fmt.Errorf("the schema belongs to no topic that you may read; ask for Read on the topic of its subject: %w", access.ErrDenied)
+		case err == nil: // The ACLs have just changed.
 			err = fmt.Errorf("%w: %w", lacking, access.ErrDenied)
 		}
 	}

@@ -22,6 +22,7 @@ func (r *Registry) Decoding(compile schemas.Compiler, isOn func() bool) *schemas
 type node struct{}
 
 func (node) Allows(access.Operation, access.Resource) bool                    { return true }
+func (node) AllowsThrough(_ access.Operation, _, _ access.Resource) bool      { return true }
 func (node) Check(access.Operation, access.Resource) error                    { return nil }
 func (node) Changed(access.Operation, access.Resource, map[string]any, error) {}
 
