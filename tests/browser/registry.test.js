@@ -47,12 +47,12 @@ test('subjects lead to their versions and references', async (t) => {
   await tab.follow('Schemas');
   await tab.waitFor(tab.row(/salaries-value\s*Protobuf\s*1/));
   await tab.follow('orders-value');
-  await tab.sees('"name": "coupon"', 'full, transitive');
+  await tab.sees('"name": "coupon"', 'FULL_TRANSITIVE');
   await tab.follow('Version 1');
   await tab.waitFor(tab.page.locator('[aria-current]', { hasText: 'Version 1' }));
   assert.doesNotMatch(await tab.text(), /coupon/);
   await tab.follow('Customer');
-  await tab.sees('"type": "string"', 'backward');
+  await tab.sees('"type": "string"', 'BACKWARD');
   await tab.visit('subject', { name: 'missing' });
   await tab.waitFor(tab.page.getByRole('alert').filter({ hasText: 'missing' }));
 });

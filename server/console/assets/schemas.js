@@ -5,10 +5,10 @@ import { formatNames } from './decoded.js';
 import { h } from './dom.js';
 import { shorten } from './format.js';
 import { href, link } from './page.js';
-import { emptyState, figures, listing } from './parts.js';
+import { emptyState, listing } from './parts.js';
 import { Problem, request } from './request.js';
 import { viewer } from './value.js';
-import { section, table } from './widgets.js';
+import { badge, section, table } from './widgets.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Page } from './page.js' */
@@ -76,7 +76,7 @@ export async function subjectView(page) {
   const links = versions.toReversed().map((version) => h('a', { href: href('subject', { name, version }), 'aria-current': version === shown.version && 'page' }, `Version ${version}`));
   page.show(
     h('nav', { class: 'tabs versions', 'aria-label': 'Versions' }, links),
-    figures(['Id', String(shown.id)], ['Format', formatOf(shown)], ['Compatibility', compatibilityLevel.toLowerCase().replace('_', ', ')]),
+    h('div', { class: 'row' }, badge(formatOf(shown), 'info'), badge(`id ${shown.id}`), badge(`compatibility ${compatibilityLevel}`)),
     shown.references?.length ? section('References', table(referenceColumns, shown.references)) : undefined,
     viewer('Schema', shown.schema),
   );
