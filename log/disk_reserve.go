@@ -35,10 +35,10 @@ func (c *Config) reservedBytes(usage vfs.DiskUsage) uint64 {
 }
 
 // checkSegmentFits returns an error if there is no space for another segment. Merely trying to create it would
-// briefly take all free space.
+// briefly take all free space. A segment that reserves nothing always fits.
 func (c *Config) checkSegmentFits() error {
 	usage, err := c.FS.GetDiskUsage(c.Dir)
-	if err == nil && usage.AvailBytes < uint64(c.SegmentBytes) {
+	if err == nil && !c.NoReserve && usage.AvailBytes < uint64(c.SegmentBytes) {
 		return fmt.Errorf("%d bytes free in %s, a segment needs %d: %w", usage.AvailBytes, c.Dir, c.SegmentBytes, syscall.ENOSPC)
 	}
 	return nil

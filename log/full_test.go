@@ -256,6 +256,19 @@ func TestDiskSizeLeavesOutReservedBlocks(t *testing.T) {
 	}
 }
 
+// A development node must start on a small tmpfs.
+func TestUnreservedSegmentMayExceedTheDisk(t *testing.T) {
+	config := testConfig(fulldisk.New(vfs.NewMem(), 16<<20))
+	config.SegmentBytes = 64 << 20
+	if err := config.checkSegmentFits(); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("got %v for a reserved segment, want a full disk", err)
+	}
+	config.NoReserve = true
+	if err := config.checkSegmentFits(); err != nil {
+		t.Error(err)
+	}
+}
+
 // The votes of two shards find the disk full at once, and the faster one releases the last of the ballast.
 func TestWritesShareTheLastBallast(t *testing.T) {
 	disk := fulldisk.New(vfs.NewMem(), 64<<20)
