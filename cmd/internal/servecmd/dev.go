@@ -23,7 +23,7 @@ import (
 const (
 	// devReadyInterval is how often a development node checks whether it is ready. Every test waits for that.
 	devReadyInterval = 5 * time.Millisecond
-	// devStartTimeout bounds that wait, so that a test fails with the reason, such as a full disk.
+	// devStartTimeout bounds the whole start, so that a test fails instead of waiting for a full disk.
 	devStartTimeout = time.Minute
 	// devStopTimeout bounds the shutdown, since a second Ctrl-C does not end a development node.
 	devStopTimeout = 5 * time.Second
@@ -65,18 +65,34 @@ func (c *serve) runDev(cmd *cobra.Command) (err error) {
 	if err := cmp.Or(c.checkContainer(cmd), c.applySecure(cmd)); err != nil {
 		return err
 	}
+	return superviseDev(ctx, func(ctx context.Context, onReady func()) error {
+		c.onReady = onReady
+		return c.run(ctx)
+	})
+}
+
+// superviseDev runs a node, and gives up on one that takes too long to become ready or to stop.
+func superviseDev(ctx context.Context, run func(ctx context.Context, onReady func()) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	late := time.NewTimer(devStartTimeout)
+	defer late.Stop()
 	stopped := make(chan error, 1)
-	go func() { stopped <- c.run(ctx) }() // ends with ctx, or else with the process
+	go func() { stopped <- run(ctx, func() { late.Stop() }) }() // ends with ctx, or else with the process
+	var notReady error
 	select {
 	case err := <-stopped:
 		return err
+	case <-late.C:
+		notReady = fmt.Errorf("the node is not ready after %s; its log has the reason", devStartTimeout)
+		cancel()
 	case <-ctx.Done():
 	}
 	select {
 	case err := <-stopped:
-		return err
+		return cmp.Or(notReady, err)
 	case <-time.After(devStopTimeout):
-		return fmt.Errorf("the node has not stopped within %s, and exits without a clean shutdown", devStopTimeout)
+		return cmp.Or(notReady, fmt.Errorf("the node has not stopped within %s, and exits without a clean shutdown", devStopTimeout))
 	}
 }
 
@@ -124,10 +140,7 @@ func (c *serve) announceDev(ctx context.Context, node *server.Server, config ser
 	}
 	started, reported := time.Now(), false
 	for reason := node.Ready(); reason != nil; reason = node.Ready() {
-		switch waited := time.Since(started); {
-		case waited > devStartTimeout:
-			return fmt.Errorf("the node is not ready after %s: %w", devStartTimeout, reason)
-		case waited > cli.ProgressAfter && !reported:
+		if time.Since(started) > cli.ProgressAfter && !reported {
 			config.Logger.Info("node is not ready yet", "reason", reason)
 			reported = true
 		}
@@ -137,6 +150,7 @@ func (c *serve) announceDev(ctx context.Context, node *server.Server, config ser
 			return nil
 		}
 	}
+	c.onReady()
 	data, err := filepath.Abs(config.Data)
 	if err != nil {
 		return err

@@ -65,6 +65,7 @@ type serve struct {
 	registry    cli.RegistryFlags
 
 	temporary *temporaryData // the data directory if it must be deleted at the exit, or else nil
+	onReady   func()         // ends the time limit of a development node's start
 }
 
 // diagnostics has the flags for logging and profiling.
