@@ -6,6 +6,7 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
@@ -64,6 +65,7 @@ final class Behaviour {
         checkOrdinaryTopic();
         checkForeignData();
         checkSilentNode();
+        checkSilentSubscription();
         checkArguments();
     }
 
@@ -203,6 +205,18 @@ final class Behaviour {
         ordinary.create(Map.of("eventstore.enable", "false"));
         ordinary.create(Map.of("eventstore.enable", "false"));
         Checks.expectFailure(RejectedException.class, "stela topic alter ordinary -c eventstore.enable=true", ordinary::create);
+    }
+
+    /** A subscription gives up on a node that sends no headers, and closes its connection. */
+    private void checkSilentSubscription() throws Exception {
+        try (var silent = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"));
+                StelaClient waiting = StelaClient.builder().nodes("127.0.0.1:" + silent.getLocalPort()).timeout(Duration.ofSeconds(1)).build()) {
+            Checks.expectFailure(UnavailableException.class, "timed out", () -> waiting.topic("t", Integer.class).subscribe());
+            try (var connection = silent.accept()) {
+                connection.setSoTimeout(30_000);
+                Checks.expect(true, new String(connection.getInputStream().readAllBytes(), StandardCharsets.UTF_8).contains("text/event-stream"));
+            }
+        }
     }
 
     private void checkArguments() {

@@ -3,17 +3,22 @@ package io.github.steladb.client;
 import java.io.IOException;
 import java.net.URI;
 import java.net.http.HttpClient;
+import java.net.http.HttpHeaders;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
+import java.net.http.HttpTimeoutException;
 import java.time.Duration;
 import java.util.Set;
 import java.util.Spliterator;
 import java.util.Spliterators;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -24,6 +29,8 @@ import javax.net.ssl.SSLContext;
 /** What all calls of a client share. */
 final class Connection {
     static final System.Logger LOG = System.getLogger(StelaClient.class.getName());
+
+    private record Response(int status, HttpHeaders headers, ResponseBody body) {}
 
     final Nodes nodes;
     final String source;
@@ -129,7 +136,7 @@ final class Connection {
     /** Makes one attempt, which ends after the limit. It throws a RejectedException for any status but 2xx. */
     Reply attempt(int node, Request request, RequestBody body, String authorization, long limit) throws IOException, InterruptedException {
         long deadline = System.nanoTime() + limit;
-        HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(nodes.url(node) + "/v1" + request.path())).timeout(Duration.ofNanos(limit));
+        HttpRequest.Builder builder = HttpRequest.newBuilder(URI.create(nodes.url(node) + "/v1" + request.path()));
         request.headers().forEach(builder::header);
         if (body != null) {
             builder.POST(body).header("Content-Type", "application/json");
@@ -140,9 +147,9 @@ final class Connection {
         if (history.get() != null) {
             builder.header("Stela-History", history.get());
         }
-        HttpResponse<ResponseBody> response = http.send(builder.build(), info -> new ResponseBody());
+        Response response = request.isLive() ? follow(builder, limit) : exchange(builder, limit);
         hasResponded = true;
-        int status = response.statusCode();
+        int status = response.status();
         if (status / 100 == 2 && request.isLive()) {
             return new Reply(node, status, response.headers(), null, response.body());
         }
@@ -157,6 +164,38 @@ final class Connection {
             history.compareAndSet(null, response.headers().firstValue("Stela-History").orElse("0"));
         }
         return new Reply(node, status, response.headers(), text, null);
+    }
+
+    private Response exchange(HttpRequest.Builder request, long limit) throws IOException, InterruptedException {
+        HttpResponse<ResponseBody> response = http.send(request.timeout(Duration.ofNanos(limit)).build(), info -> new ResponseBody());
+        return new Response(response.statusCode(), response.headers(), response.body());
+    }
+
+    /** Limits only the wait for the headers. From Java 26 on, a request's own timeout would also end the body. */
+    private Response follow(HttpRequest.Builder request, long limit) throws IOException, InterruptedException {
+        ResponseBody body = new ResponseBody();
+        // The future of sendAsync completes in the common pool, which the program may keep busy.
+        CompletableFuture<Response> response = new CompletableFuture<>();
+        CompletableFuture<?> sent = http.sendAsync(request.build(), info -> {
+            response.complete(new Response(info.statusCode(), info.headers(), body));
+            return body;
+        });
+        sent.exceptionally(failure -> {
+            response.completeExceptionally(failure);
+            return null;
+        });
+        try {
+            return response.get(limit, TimeUnit.NANOSECONDS);
+        } catch (ExecutionException e) {
+            throw e.getCause() instanceof IOException cause ? cause : new IOException(e.getCause());
+        } catch (InterruptedException | TimeoutException e) {
+            sent.cancel(true);
+            body.cancel();
+            if (e instanceof InterruptedException interrupt) {
+                throw interrupt;
+            }
+            throw new HttpTimeoutException("request timed out");
+        }
     }
 
     /** Words the failure of an attempt. */
