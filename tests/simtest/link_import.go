@@ -79,7 +79,8 @@ func (t *importedTopic) fill(ctx context.Context, writer *placed.Writer) error {
 }
 
 // uploadExport sends the whole export and a part of it, also with the offsets of another copy of the
-// topic. The nodes may reject these, but must store the new event that follows them.
+// topic, and an event from before the erasure that the topic never had. The nodes may reject these, but must
+// store the new event that follows them.
 func (t *importedTopic) uploadExport(ctx context.Context, w *Workload, random *rand.Rand) error {
 	var bodies []string
 	for _, shift := range []int64{0, 1 + random.Int64N(3), 100} {
@@ -90,10 +91,13 @@ func (t *importedTopic) uploadExport(ctx context.Context, w *Workload, random *r
 		bodies = append(bodies, strings.Join(lines, ""), strings.Join(slices.DeleteFunc(lines, func(string) bool { return random.IntN(2) == 0 }), ""))
 	}
 	kept := &placed.Record{Key: []byte(importedStream), Value: []byte(keptValue), Headers: []record.Header{{Key: []byte("ce_id"), Value: []byte("new")}}}
+	lost := &placed.Record{Key: kept.Key, Value: []byte(t.secret()), Headers: []record.Header{{Key: []byte("ce_id"), Value: []byte("lost")}}}
+	// The new event takes its time from the nodes, whose clocks may differ from this one.
+	bodies = append(bodies, exportedLine(lost, 199), strings.Replace(exportedLine(kept, 200), `"timestamp":0,`, "", 1))
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.network.Dial(ctx, address) }}
 	defer transport.CloseIdleConnections()
 	url := fmt.Sprintf("http://%s/v1/topics/%s/records", w.httpAddresses[random.IntN(len(w.httpAddresses))], t.name)
-	for _, body := range append(bodies, exportedLine(kept, 200)) {
+	for _, body := range bodies {
 		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
 		if err != nil {
 			return err
