@@ -308,7 +308,8 @@ func (f *fetchPass) read(ctx context.Context, p *partitionState, requested *Fetc
 		f.add(got, run, taken, held)
 		room -= len(taken)
 		if !whole {
-			return nextOffset(taken), nil
+			_, offset = measureBatches(taken)
+			return offset, nil
 		}
 		offset = max(offset, run.Last+1)
 	}
@@ -357,7 +358,8 @@ func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, h
 	if len(batches) == int(run.Bytes) && !f.hasGaps && !run.IsCold() {
 		got.Records += int64(run.Last-run.First) + 1 // Reading the headers would miss the processor's cache for each batch.
 	} else {
-		got.Records += countRecords(batches)
+		records, _ := measureBatches(batches)
+		got.Records += records
 	}
 	f.bytes += len(batches)
 	f.bytesLeft -= len(batches)
@@ -386,28 +388,16 @@ func batchesBefore(stored []byte, offset record.Offset) []byte {
 	return stored
 }
 
-// countRecords sums the record counts in the headers of batches.
-func countRecords(batches []byte) (records int64) {
+// measureBatches returns the number of records in some batches, and the offset after the last batch.
+func measureBatches(batches []byte) (records int64, next record.Offset) {
 	for len(batches) > 0 {
 		batch, rest, err := record.NextBatch(batches)
 		if err != nil {
 			break
 		}
-		records, batches = records+int64(batch.RecordCount()), rest
+		records, next, batches = records+int64(batch.RecordCount()), batch.LastOffset()+1, rest
 	}
-	return records
-}
-
-// nextOffset returns the offset after the last of some batches.
-func nextOffset(batches []byte) (next record.Offset) {
-	for len(batches) > 0 {
-		batch, rest, err := record.NextBatch(batches)
-		if err != nil {
-			return next
-		}
-		next, batches = batch.LastOffset()+1, rest
-	}
-	return next
+	return records, next
 }
 
 // exceedsSpan reports whether what lies at a position is left to the next fetch.

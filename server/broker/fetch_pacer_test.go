@@ -82,7 +82,7 @@ func TestFetchPacing(t *testing.T) {
 					if len(got.Batches) == 0 || record.Batch(got.Batches[0]).BaseOffset() != offset {
 						t.Fatalf("no batch at offset %d: %v", offset, got.Err)
 					}
-					offset = nextOffset(got.Batches[len(got.Batches)-1])
+					_, offset = measureBatches(got.Batches[len(got.Batches)-1])
 					result.Release()
 					time.Sleep(test.pause)
 				}

@@ -34,7 +34,7 @@ func TestDenseFetchLoadsItsOwnEntriesAhead(t *testing.T) {
 			t.Errorf("%d entries are loaded after a response with %d", loaded, served)
 		}
 		h.wantCost("a fetch", diskCost{entries * largeEntryBytes * 11 / 10, 2 * entries}, func() {
-			if got := countRecords(h.fetchAll(h.partitionsOf("clicks")[:1])); got != entries {
+			if got, _ := measureBatches(h.fetchAll(h.partitionsOf("clicks")[:1])); got != entries {
 				t.Errorf("fetched %d records of %d", got, entries)
 			}
 		})
@@ -47,7 +47,7 @@ func TestLoadedEntriesServeNoDamage(t *testing.T) {
 		h.flip(p, 2, func(header, payload int64) int64 { return header + payload/2 })
 		result := h.Fetch(t.Context(), &FetchRequest{MaxBytes: 1 << 20, Partitions: one(p, 0)})
 		defer result.Release()
-		if got := countRecords(bytes.Join(result.Partitions[0].Batches, nil)); got != 2 || h.log.Stats().Extents.Hits != 2 {
+		if got, _ := measureBatches(bytes.Join(result.Partitions[0].Batches, nil)); got != 2 || h.log.Stats().Extents.Hits != 2 {
 			t.Errorf("fetched %d records, want the 2 before the damage from the cache: %+v", got, h.log.Stats().Extents)
 		}
 	})

@@ -30,6 +30,7 @@ const (
 type sparseReads struct {
 	lastAt         atomic.Int64
 	start          atomic.Int64 // the position at which they began after a pause
+	startedAt      atomic.Int64 // when they did so
 	groupCheckedAt atomic.Int64
 	byGroup        atomic.Bool // the result of that check
 }
@@ -46,6 +47,7 @@ func (f *fetchPass) loadWidely(plan *fetchPlan, request *FetchRequest) {
 		if planned.density > 0 && min(requested.MaxBytes, request.MaxBytes) >= minWideFetchBytes && !p.shard.entries.IsRecent(planned.runs[0].Position) {
 			if now-p.sparseReads.lastAt.Swap(now) > neighbourSeconds {
 				p.sparseReads.start.Store(int64(planned.runs[0].Position))
+				p.sparseReads.startedAt.Store(now)
 			}
 			sparse = append(sparse, planned)
 		}
@@ -109,8 +111,14 @@ func (b *Broker) isWorthReadingWidely(requested *FetchPartition, cost float64, o
 // node that leads only some partitions could not tell that from its fetches until several members have started.
 func (b *Broker) isReadByGroup(p *Partition, offset record.Offset, now int64) bool {
 	reads := &p.state.sparseReads
-	if reads.groupCheckedAt.Swap(now) != now { // The check visits all groups.
+	// The check visits all groups, so it runs once a second. But a new group's first fetch can arrive before this
+	// replica has applied the group's assignment, and the member would read much of its partition in that second.
+	isNew := now-reads.startedAt.Load() <= 1
+	if reads.groupCheckedAt.Swap(now) != now || isNew && !reads.byGroup.Load() {
 		reads.byGroup.Store(slices.ContainsFunc(b.dataShards(), func(s *shard) bool {
+			if isNew {
+				s.group.WatchCommits()
+			}
 			return s.coordinator.HasReader(p.topic.Name, p.state.id, offset)
 		}))
 	}

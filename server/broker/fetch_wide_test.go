@@ -96,6 +96,27 @@ func TestFirstMemberOfAGroupReadsWidely(t *testing.T) {
 	})
 }
 
+// A follower of the coordinator's shard can learn of a new group after the first member has begun to fetch.
+func TestGroupThatAppearsAfterTheFirstFetchReadsWidely(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const rounds = 300
+		h := newMixedHistory(t, 0, 12)
+		h.write(rounds)
+		h.restart()
+		first := h.partitionsOf("clicks")[:1]
+		h.fetchAll(first)
+		_, err := callCoordinator[group.ConsumerHeartbeatResult](h.cluster.coordinator("g"), "g", &group.ConsumerHeartbeat{
+			Group: "g", MemberID: "m", RebalanceTimeout: time.Minute, Topics: []string{"clicks"}, Owned: []record.Partition{},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cost, _ := h.disk.measure(func() { h.fetchAll(first) }); cost.reads >= rounds/4 {
+			t.Errorf("the member took %+v", cost)
+		}
+	})
+}
+
 // The operator has asked to spare the disk, and a member would have to wait for the bytes of all others.
 func TestLimitedConsumersDoNotReadWidely(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
