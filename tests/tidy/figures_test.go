@@ -14,10 +14,13 @@ var update = flag.Bool("update", false, "write the README's figures instead of c
 // readmeRows are the rows of the benchmark's summary that the README repeats. Its chart shows all of them.
 var readmeRows = []string{
 	"bulk writes of 1 KB, MB/s",
+	"nodes' CPU time per GB of bulk writes, s",
 	"writes without linger, records/s",
 	"one record at a time, p99, ms",
+	"transactions of 100 records, records/s",
 	"small writes across three regions 60 ms apart, p50, ms",
 	"pause after the leader is killed, s",
+	"reading from a cold disk with TLS, MB/s",
 	"reading a small topic beside a busy one, cold, records/s",
 }
 
