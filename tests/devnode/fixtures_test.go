@@ -58,6 +58,9 @@ func TestGoFixture(t *testing.T) {
 func TestNodeFixture(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("node"); err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("needs Node.js")
+		}
 		t.Skip("needs Node.js")
 	}
 	runFixture(t, "Node.js", "stela.mjs", `node --test --test-reporter=tap "$DIR/app.test.mjs"`, "# pass 2")
