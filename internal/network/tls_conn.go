@@ -1,6 +1,7 @@
 package network
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,8 +11,12 @@ import (
 	"sync/atomic"
 )
 
-// maxHeldBytes is how much of what is written is encrypted before it is sent.
-const maxHeldBytes = 256 << 10
+const (
+	// maxHeldBytes is how much of what is written is encrypted before it is sent.
+	maxHeldBytes = 256 << 10
+	// maxRecordBytes is how much plaintext a TLS record can carry.
+	maxRecordBytes = 16 << 10
+)
 
 // tlsConn is a TLS connection that sends what is written at once in one piece. crypto/tls alone makes a system call for each
 // record, and a record has at most 16 KiB.
@@ -47,8 +52,24 @@ func WriteBuffers(conn net.Conn, buffers *net.Buffers) (int64, error) {
 	if !ok {
 		return buffers.WriteTo(conn)
 	}
-	n, err := secure.writeHeld(func() (int64, error) { return buffers.WriteTo(secure.Conn) })
+	n, err := secure.writeHeld(func() (int64, error) { return writeFullRecords(secure.Conn, buffers) })
 	return int64(n), err
+}
+
+// plaintextWriters have room for the content of one record.
+var plaintextWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, maxRecordBytes) }}
+
+// writeFullRecords joins small buffers, because each write begins a record, and each record has a fixed cost on both sides.
+func writeFullRecords(conn *tls.Conn, buffers *net.Buffers) (int64, error) {
+	plaintext := plaintextWriters.Get().(*bufio.Writer)
+	defer plaintextWriters.Put(plaintext)
+	plaintext.Reset(conn)
+	defer plaintext.Reset(nil)
+	n, err := buffers.WriteTo(plaintext)
+	if err == nil {
+		err = plaintext.Flush()
+	}
+	return n - int64(plaintext.Buffered()), err
 }
 
 // recordWriter sits below a TLS connection and collects records.
