@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -55,6 +56,8 @@ type conn struct {
 	// begun says that a byte has arrived, and notHTTP that the first one was zero, as in a Kafka request. fasthttp
 	// would wait for the end of that line until the timeout. Both belong to the goroutine that reads.
 	begun, notHTTP bool
+	// lingers says that a request was rejected while its client may still be sending. It belongs to the goroutine that reads.
+	lingers bool
 	// stream, if set, takes over when fasthttp is done with the connection.
 	stream func()
 	// early is what WatchClient has read of the next request. It belongs to the goroutine that reads.
@@ -127,6 +130,9 @@ func (c *connections) run(served *conn) {
 	if err := c.serve(served); err != nil {
 		c.config.Logger.Debug("http connection ended", "peer", served.RemoteAddr().String(), "error", err)
 	}
+	if served.lingers {
+		served.linger(c.config.ReadTimeout)
+	}
 	if served.stream == nil {
 		c.remove(served)
 		return
@@ -136,6 +142,15 @@ func (c *connections) run(served *conn) {
 		served.stream()
 		c.remove(served)
 	})
+}
+
+// linger closes the connection once the client has stopped sending, or after the timeout. Closing a socket with unread
+// input resets it, and the client could then lose the response (RFC 9112, section 9.6).
+func (c *conn) linger(timeout time.Duration) {
+	defer c.Conn.Close()
+	if c.SetReadDeadline(time.Now().Add(timeout)) == nil && network.CloseWrite(c.Conn) == nil {
+		_, _ = io.Copy(io.Discard, c.Conn) // The connection is closed in any case.
+	}
 }
 
 // remove forgets a connection that has ended.
@@ -187,7 +202,7 @@ func (c *connections) onStateChange(which net.Conn, state fasthttp.ConnState) {
 		return
 	}
 	c.open[served] = state != fasthttp.StateActive
-	if c.closing && state == fasthttp.StateIdle {
+	if c.closing && (state == fasthttp.StateIdle || state == fasthttp.StateClosed) {
 		served.Conn.Close()
 	}
 }

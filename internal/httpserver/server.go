@@ -210,7 +210,7 @@ func (s *Server) call(route *Route, r *Request) (err error) {
 	return route.Handler(r)
 }
 
-// respondMalformed responds to a request that could not be read. fasthttp then closes the connection.
+// respondMalformed responds to a request that could not be read. The connection is closed afterwards.
 func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 	s.config.Metrics.MalformedRequests.Add(1)
 	status, reason := fasthttp.StatusBadRequest, errMalformed // fasthttp's error may quote the request
@@ -223,6 +223,9 @@ func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 		status, reason = fasthttp.StatusRequestEntityTooLarge, s.bodyTooLarge()
 	case errors.As(err, &timeout) && timeout.Timeout():
 		status, reason = fasthttp.StatusRequestTimeout, fmt.Errorf("the request did not arrive within %s", s.config.ReadTimeout)
+	}
+	if served, ok := http.Conn().(*conn); ok {
+		served.lingers = !served.readFailed
 	}
 	s.config.Reject(status, reason).write(&http.Response)
 }

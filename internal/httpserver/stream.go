@@ -66,9 +66,9 @@ func (s *Server) detach(r *Request, served *conn) {
 	r.HTTP.Hijack(func(net.Conn) {})
 }
 
-// Close leaves the connection of a stream open when fasthttp is done with it.
+// Close leaves the connection open when fasthttp is done with it, if it carries a stream or lingers.
 func (c *conn) Close() error {
-	if c.stream != nil {
+	if c.stream != nil || c.lingers {
 		return nil
 	}
 	return c.Conn.Close()

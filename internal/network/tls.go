@@ -99,6 +99,14 @@ func dataConn(conn net.Conn) net.Conn {
 	return conn
 }
 
+// CloseWrite tells the other side that nothing more will be written. The connection can still be read.
+func CloseWrite(conn net.Conn) error {
+	if half, ok := dataConn(conn).(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
 // NeedsHandshake reports whether reading or writing may first wait for what the client says.
 func NeedsHandshake(conn net.Conn) bool {
 	_, ok := conn.(*acceptedConn)

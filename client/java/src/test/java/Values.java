@@ -34,7 +34,6 @@ import io.github.steladb.client.EventStream;
 import io.github.steladb.client.EventType;
 import io.github.steladb.client.Expected;
 import io.github.steladb.client.Filter;
-import io.github.steladb.client.OutcomeUnknownException;
 import io.github.steladb.client.RejectedException;
 import io.github.steladb.client.StelaClient;
 import io.github.steladb.client.StoredEvent;
@@ -202,10 +201,6 @@ final class Values {
         } catch (IllegalArgumentException | RejectedException e) {
             Checks.expect(false, e instanceof ConflictException);
             want = List.of();
-        } catch (OutcomeUnknownException e) {
-            // The node closes the connection on a key that is too long, and the reset can overtake its first response.
-            Checks.expect(true, e.getCause() instanceof RejectedException rejection && rejection.status() == 431);
-            want = List.of();
         }
         Checks.expect(want, topic.read(Filter.all().after(cursor)).flatMap(batch -> batch.events().stream()).map(StoredEvent::key).toList());
         if (!want.isEmpty()) {
@@ -240,9 +235,7 @@ final class Values {
         EventStream<T> stream = client.topic("values", kind).stream("value-" + streams++);
         try {
             stream.append(Expected.NONE, event);
-        } catch (IllegalArgumentException | RejectedException | OutcomeUnknownException e) {
-            // An outcome may be unknown only because a connection was reset before the rejection.
-            Checks.expect(true, !(e instanceof OutcomeUnknownException) || e.getCause() instanceof RejectedException);
+        } catch (IllegalArgumentException | RejectedException e) {
             Checks.expect(0L, stream.read().count());
             return null;
         }
