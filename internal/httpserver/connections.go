@@ -144,6 +144,14 @@ func (c *connections) run(served *conn) {
 	})
 }
 
+// closeAfterLingering makes the response the last one of a connection whose client may still be sending.
+func closeAfterLingering(request *fasthttp.RequestCtx) {
+	request.SetConnectionClose()
+	if served, ok := request.Conn().(*conn); ok {
+		served.lingers = !served.readFailed
+	}
+}
+
 // linger closes the connection once the client has stopped sending, or after the timeout. Closing a socket with unread
 // input resets it, and the client could then lose the response (RFC 9112, section 9.6).
 func (c *conn) linger(timeout time.Duration) {
@@ -195,6 +203,10 @@ func (c *connections) onStateChange(which net.Conn, state fasthttp.ConnState) {
 	}
 	if state == fasthttp.StateIdle {
 		served.releaseBodies()
+	}
+	if state == fasthttp.StateActive {
+		// fasthttp renews this deadline only after a handler, but sends 100 Continue and its rejections before that.
+		_ = served.SetWriteDeadline(time.Now().Add(c.config.ReadTimeout + c.config.WriteTimeout)) // If this fails, so does the write.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,8 +36,8 @@ type Config struct {
 	MaxBodyBytes   int
 	// BodyMemory bounds the bodies of all requests together. Their decoded forms get three times as much.
 	BodyMemory int
-	// DrainLargeBodies makes the server read past a body whose length is above the limit, so that a client
-	// that is still sending gets the response. Otherwise it responds at once and closes the connection.
+	// DrainLargeBodies leaves a body whose length is above the limit to its handler, and reads past it before the
+	// response. Otherwise the server rejects the request at once.
 	DrainLargeBodies bool
 
 	MaxConnections      int
@@ -45,7 +45,7 @@ type Config struct {
 	// MaxStreams and MaxStreamsPerIP are the same limits for Request.Stream; 0: no streams.
 	MaxStreams, MaxStreamsPerIP int
 
-	ReadTimeout    time.Duration // to receive one request
+	ReadTimeout    time.Duration // to receive one request, and again for the rest of a rejected one
 	WriteTimeout   time.Duration // to send one response
 	IdleTimeout    time.Duration // between requests
 	RequestTimeout time.Duration // of Request.Context; 0: it ends only with the server
@@ -193,7 +193,10 @@ const discardedBodies = 4
 // client that is still sending may then get a reset instead of the response, and send the same request again and again.
 func (s *Server) discardBody(http *fasthttp.RequestCtx) {
 	if body := http.RequestBodyStream(); body != nil {
-		_, _ = io.CopyN(io.Discard, body, int64(discardedBodies*s.config.MaxBodyBytes)) // the response is sent in any case
+		_, err := io.CopyN(io.Discard, body, int64(discardedBodies*s.config.MaxBodyBytes))
+		if err == nil { // The limit was reached before the end.
+			closeAfterLingering(http)
+		}
 	}
 }
 
@@ -224,9 +227,7 @@ func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 	case errors.As(err, &timeout) && timeout.Timeout():
 		status, reason = fasthttp.StatusRequestTimeout, fmt.Errorf("the request did not arrive within %s", s.config.ReadTimeout)
 	}
-	if served, ok := http.Conn().(*conn); ok {
-		served.lingers = !served.readFailed
-	}
+	closeAfterLingering(http)
 	s.config.Reject(status, reason).write(&http.Response)
 }
 
