@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/access"
@@ -256,6 +257,9 @@ func (r *salvageReport) tables() []*command.Table {
 		}
 		if t.Topic == access.AuditTopic {
 			head.Add("audit log", t.File+" cannot be imported; read it for the changes of users, ACLs and configs that you have to repeat")
+		}
+		if t.Topic == schemas.Topic {
+			head.Add("schemas", "do not import "+t.File+"; in the registry's mode IMPORT, register the lost schemas with their old ids")
 		}
 	}
 	tables := []*command.Table{head}

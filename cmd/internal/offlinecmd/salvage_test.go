@@ -330,6 +330,13 @@ func TestSalvageAdvisesNoImportOfTheAuditLog(t *testing.T) {
 	}
 }
 
+func TestSalvageAdvisesNoImportOfSchemas(t *testing.T) {
+	report := salvageReport{Topics: []salvagedTopic{{Topic: "_schemas", Records: 1, File: "lost/schemas"}}}
+	if text := fmt.Sprint(*report.tables()[0]); !strings.Contains(text, "do not import lost/schemas") {
+		t.Errorf("the report is %s", text)
+	}
+}
+
 func TestSalvageRejectsAnotherCluster(t *testing.T) {
 	err := new(salvage).checkSuccessor(&server.FencedError{Cluster: "successor", Address: "c:33145"}, "drill")
 	if err == nil || !strings.Contains(err.Error(), "fenced by cluster successor at c:33145") {
