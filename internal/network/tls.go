@@ -28,7 +28,7 @@ type tlsListener struct {
 	net.Listener
 	config   *tls.Config
 	optional bool
-	buffers  sync.Pool // of its connections
+	buffers  tlsBuffers // of its connections
 }
 
 // Accept implements net.Listener.

@@ -25,8 +25,13 @@ type tlsConn struct {
 	out *recordWriter
 }
 
-// newTLSConn takes buffers, of type *[]byte, from a pool while something is written.
-func newTLSConn(raw net.Conn, closed *atomic.Bool, buffers *sync.Pool, start func(net.Conn) *tls.Conn) *tlsConn {
+// tlsBuffers are what connections borrow while something is written.
+type tlsBuffers struct {
+	plaintext sync.Pool // of *bufio.Writer, with room for one record
+	records   sync.Pool // of *[]byte
+}
+
+func newTLSConn(raw net.Conn, closed *atomic.Bool, buffers *tlsBuffers, start func(net.Conn) *tls.Conn) *tlsConn {
 	out := &recordWriter{Conn: raw, closed: closed, buffers: buffers}
 	return &tlsConn{start(out), out}
 }
@@ -52,18 +57,18 @@ func WriteBuffers(conn net.Conn, buffers *net.Buffers) (int64, error) {
 	if !ok {
 		return buffers.WriteTo(conn)
 	}
-	n, err := secure.writeHeld(func() (int64, error) { return writeFullRecords(secure.Conn, buffers) })
+	n, err := secure.writeHeld(func() (int64, error) { return secure.writeFullRecords(buffers) })
 	return int64(n), err
 }
 
-// plaintextWriters have room for the content of one record.
-var plaintextWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, maxRecordBytes) }}
-
 // writeFullRecords joins small buffers, because each write begins a record, and each record has a fixed cost on both sides.
-func writeFullRecords(conn *tls.Conn, buffers *net.Buffers) (int64, error) {
-	plaintext := plaintextWriters.Get().(*bufio.Writer)
-	defer plaintextWriters.Put(plaintext)
-	plaintext.Reset(conn)
+func (c *tlsConn) writeFullRecords(buffers *net.Buffers) (int64, error) {
+	plaintext, _ := c.out.buffers.plaintext.Get().(*bufio.Writer)
+	if plaintext == nil {
+		plaintext = bufio.NewWriterSize(nil, maxRecordBytes)
+	}
+	defer c.out.buffers.plaintext.Put(plaintext)
+	plaintext.Reset(c.Conn)
 	defer plaintext.Reset(nil)
 	n, err := buffers.WriteTo(plaintext)
 	if err == nil {
@@ -76,7 +81,7 @@ func writeFullRecords(conn *tls.Conn, buffers *net.Buffers) (int64, error) {
 type recordWriter struct {
 	net.Conn
 	closed  *atomic.Bool
-	buffers *sync.Pool
+	buffers *tlsBuffers
 
 	mu      sync.Mutex // guards what follows; reading from a TLS connection may write, too
 	writers int        // who wants records to be held
@@ -103,7 +108,7 @@ func (w *recordWriter) flush() error {
 	}
 	_, err := w.Conn.Write(*w.held)
 	*w.held = (*w.held)[:0]
-	w.buffers.Put(w.held)
+	w.buffers.records.Put(w.held)
 	w.held = nil
 	return err
 }
@@ -116,7 +121,7 @@ func (w *recordWriter) Write(b []byte) (int, error) {
 		return w.Conn.Write(b)
 	}
 	if w.held == nil {
-		if w.held, _ = w.buffers.Get().(*[]byte); w.held == nil {
+		if w.held, _ = w.buffers.records.Get().(*[]byte); w.held == nil {
 			w.held = new([]byte)
 		}
 	}
@@ -141,7 +146,7 @@ func DialTLS(ctx context.Context, address string, dial func(context.Context, str
 	if err != nil {
 		return nil, err
 	}
-	conn := newTLSConn(raw, &atomic.Bool{}, &sync.Pool{}, func(raw net.Conn) *tls.Conn { return tls.Client(raw, config) })
+	conn := newTLSConn(raw, &atomic.Bool{}, &tlsBuffers{}, func(raw net.Conn) *tls.Conn { return tls.Client(raw, config) })
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("connect to %s: %w: %w", address, ErrHandshake, err)
