@@ -86,40 +86,43 @@ func (p *plannedPartition) diskCost() float64 {
 // alone if no others are being read.
 func (b *Broker) isWorthReadingWidely(requested *FetchPartition, cost float64, own int, now int64) (isWide, isAlone bool) {
 	topic := requested.Partition.topic
-	if cost*float64(len(topic.Partitions)) < 1 {
+	// A limit for catching up would either miss the others' bytes, or make this reader wait for them.
+	if cost*float64(len(topic.Partitions)) < 1 || b.catchUpRate() > 0 {
 		return false, false
 	}
-	if b.catchUpRate() > 0 { // The limit would either miss the others' bytes, or make this reader wait for them.
-		return false, false
-	}
-	served, read := 0, 0
+	served, read := map[record.Partition]*shard{}, 0
 	for _, info := range topic.Partitions {
 		if s := b.shard(info.Shard); s != nil && (s.isLeading() || s.holdsLease()) {
-			served++
+			served[info.Partition] = s
 		}
 		if p := b.partitions.find(info.Partition); p != nil && now-p.sparseReads.lastAt.Load() <= neighbourSeconds {
 			read++
 		}
 	}
-	if served <= own || cost*float64(served) < 1 {
+	needed := max(own+1, int(1/cost)+1)
+	if len(served) < needed {
 		return false, false
 	}
-	return read > 1 && cost*float64(neighboursPerReader*read) >= 1 || b.isReadByGroup(requested.Partition, requested.Offset, now), read <= own
+	return read > 1 && cost*float64(neighboursPerReader*read) >= 1 || b.isReadByGroup(requested, served, needed, now), read <= own
 }
 
-// isReadByGroup reports whether a fetch at an offset may come from a group, whose other members will follow. A
-// node that leads only some partitions could not tell that from its fetches until several members have started.
-func (b *Broker) isReadByGroup(p *Partition, offset record.Offset, now int64) bool {
-	reads := &p.state.sparseReads
+// isReadByGroup reports whether a fetch may come from a group that is about as far behind in enough of the served
+// partitions. A node that leads only some of them could not tell that from its fetches until several members have started.
+func (b *Broker) isReadByGroup(requested *FetchPartition, served map[record.Partition]*shard, needed int, now int64) bool {
+	p, reads := requested.Partition, &requested.Partition.state.sparseReads
 	// The check visits all groups, so it runs once a second. But a new group's first fetch can arrive before this
 	// replica has applied the group's assignment, and the member would read much of its partition in that second.
 	isNew := now-reads.startedAt.Load() <= 1
 	if reads.groupCheckedAt.Swap(now) != now || isNew && !reads.byGroup.Load() {
+		ends := make(map[record.Partition]record.Offset, len(served))
+		for id, s := range served {
+			_, ends[id], _ = s.Offsets(id) // A deleted partition ends at -1, so no commit is behind.
+		}
 		reads.byGroup.Store(slices.ContainsFunc(b.dataShards(), func(s *shard) bool {
 			if isNew {
 				s.group.WatchCommits()
 			}
-			return s.coordinator.HasReader(p.topic.Name, p.state.id, offset)
+			return s.coordinator.HasReader(p.topic.Name, p.state.id, requested.Offset, ends, needed)
 		}))
 	}
 	return reads.byGroup.Load()

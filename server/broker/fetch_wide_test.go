@@ -93,6 +93,25 @@ func TestFirstMemberOfAGroupReadsWidely(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantWide("a lone reader beside a group that has caught up", false)
+
+		// The group goes back in the first partition, and is nearly done with all others.
+		commit.Topics[0].Partitions[0].Offset = 0
+		for number := range int32(11) {
+			other := group.CommitPartition{Index: number + 1, Number: h.partition("clicks", number+1).state.id, Offset: rounds - 10}
+			commit.Topics[0].Partitions = append(commit.Topics[0].Partitions, other)
+		}
+		if _, err := h.Group(t.Context(), "g", commit); err != nil {
+			t.Fatal(err)
+		}
+		wantWide("a member of a group that is behind in one partition", false)
+
+		for i := range commit.Topics[0].Partitions {
+			commit.Topics[0].Partitions[i].Offset = 0
+		}
+		if _, err := h.Group(t.Context(), "g", commit); err != nil {
+			t.Fatal(err)
+		}
+		wantWide("a member of a group that was reset", true)
 	})
 }
 

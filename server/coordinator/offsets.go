@@ -93,8 +93,8 @@ func (c *Coordinator) EachOffset(visit group.OffsetVisitor) {
 }
 
 // HasReader is group.StateMachine.HasReader for what this replica has applied.
-func (c *Coordinator) HasReader(topic string, partition record.Partition, offset record.Offset) bool {
+func (c *Coordinator) HasReader(topic string, partition record.Partition, offset record.Offset, ends map[record.Partition]record.Offset, needed int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.machine.HasReader(topic, partition, offset)
+	return c.machine.HasReader(topic, partition, offset, ends, needed)
 }

@@ -7,10 +7,12 @@ import (
 )
 
 // HasReader reports whether a group consumes a partition of a topic, and has committed nothing beyond an
-// offset in it. It needs no leadership.
-func (m *StateMachine) HasReader(topic string, partition record.Partition, offset record.Offset) bool {
+// offset in it. The group must also be at least half as far behind in needed of the partitions whose ends
+// are given, which include this one. It needs no leadership.
+func (m *StateMachine) HasReader(topic string, partition record.Partition, offset record.Offset, ends map[record.Partition]record.Offset, needed int) bool {
+	lag := (ends[partition] - offset) / 2
 	for _, g := range m.groups {
-		if g.consumes(topic, partition) && !g.hasPassed(topic, partition, offset) {
+		if g.consumes(topic, partition) && !g.hasPassed(topic, partition, offset) && g.countBehind(topic, ends, lag) >= needed {
 			return true
 		}
 	}
@@ -43,4 +45,15 @@ func (g *group) hasPassed(topic string, partition record.Partition, offset recor
 		}
 	}
 	return false
+}
+
+// countBehind returns in how many partitions the group has no commit, or one that is at least lag before the end.
+func (g *group) countBehind(topic string, ends map[record.Partition]record.Offset, lag record.Offset) int {
+	behind := len(ends)
+	for _, stored := range g.offsets[topic] {
+		if end, ok := ends[stored.number]; ok && end-stored.offset < lag {
+			behind--
+		}
+	}
+	return behind
 }
