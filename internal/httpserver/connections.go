@@ -205,8 +205,8 @@ func (c *connections) onStateChange(which net.Conn, state fasthttp.ConnState) {
 		served.releaseBodies()
 	}
 	if state == fasthttp.StateActive {
-		// fasthttp renews this deadline only after a handler, but sends 100 Continue and its rejections before that.
-		_ = served.SetWriteDeadline(time.Now().Add(c.config.ReadTimeout + c.config.WriteTimeout)) // If this fails, so does the write.
+		// fasthttp renews this deadline only after a handler, but sends 100 Continue before that.
+		_ = served.SetWriteDeadline(time.Now().Add(c.config.WriteTimeout)) // If this fails, so does the write.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -228,6 +228,8 @@ func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 		status, reason = fasthttp.StatusRequestTimeout, fmt.Errorf("the request did not arrive within %s", s.config.ReadTimeout)
 	}
 	closeAfterLingering(http)
+	// fasthttp sets no deadline for this response, and the last one may have passed while it waited for the request.
+	_ = http.Conn().SetWriteDeadline(time.Now().Add(s.config.WriteTimeout)) // If this fails, so does the write.
 	s.config.Reject(status, reason).write(&http.Response)
 }
 
