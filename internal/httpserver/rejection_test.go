@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // serveRefusals runs a server until stop is called. Its only route refuses every request without reading the body.
@@ -91,7 +91,7 @@ func TestEarlyResponseAfterAPause(t *testing.T) {
 		http.StatusRequestTimeout: head,
 	} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				pipes := network.NewPipes()
 				listener, err := pipes.Host("server").Listen("server:80")
 				if err != nil {
