@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // roundTrip sends a request and returns the response.
@@ -159,8 +161,17 @@ func TestEveryKeyInEveryVersion(t *testing.T) {
 		90: walkDescribeShareOffsets, 91: walkAlterShareOffsets, 92: walkDeleteShareOffsets,
 	}
 	address := node(t)
-	first := kmsg.NewPtrApiVersionsRequest()
-	told := roundTrip(t, dialNode(t, address), first).(*kmsg.ApiVersionsResponse)
+	conn, first := dialNode(t, address), kmsg.NewPtrApiVersionsRequest()
+	first.Version, first.ClientSoftwareName, first.ClientSoftwareVersion = 3, "test", "1"
+	var told *kmsg.ApiVersionsResponse
+	// A new node is ready a moment before it has raised its feature level.
+	testcluster.Eventually(t, "the node has all features", func(context.Context) error {
+		told = roundTrip(t, conn, first).(*kmsg.ApiVersionsResponse)
+		if len(told.FinalizedFeatures) < len(told.SupportedFeatures) {
+			return fmt.Errorf("it has only %v", told.FinalizedFeatures)
+		}
+		return nil
+	})
 	if len(told.ApiKeys) != len(cases) {
 		t.Errorf("%d keys are told, %d are tried", len(told.ApiKeys), len(cases))
 	}
