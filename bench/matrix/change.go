@@ -41,7 +41,7 @@ func awardPoints() []insertion {
 	_, err = s.Award(ctx, o.Placed)
 }`},
 		{file, "return p.Read(func(tx *state.Tx) {", `for _, o := range rows.Scan(tx) {
-	if o.View.Status == query.Shipped {
+	if o.View.Status == api.Shipped {
 		go baseline.Repeat(func() error {
 			_, err := s.Award(context.Background(), o.Placed)
 			return err

@@ -1,9 +1,10 @@
 package matrix
 
 import (
-	"go/format"
 	"math"
 	"os"
+	"os/exec"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -80,18 +81,33 @@ func TestQuestionsNeedEvidence(t *testing.T) {
 	}
 }
 
-// The compiler sees the patches only in a run, so an edit of a baseline could break them unnoticed.
+// A run applies the patches only after several minutes, so an edit of a baseline could break them unnoticed.
 func TestChangesApplyToTheSource(t *testing.T) {
+	source, err := filepath.Abs("../..")
+	if err == nil {
+		source, err = filepath.EvalSymlinks(source)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, d := range designs() {
 		for _, c := range []change{d.paymentChange, d.loyaltyChange} {
-			files, err := c.apply("../..")
+			overlay, err := writeOverlay(source, t.TempDir(), c)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for file, text := range files {
-				if _, err := format.Source([]byte(text)); err != nil {
-					t.Errorf("%s: %v", file, err)
-				}
+			// With -export, go list compiles the packages without linking them.
+			args := []string{"list", "-export", "-buildvcs=false", "-overlay", overlay}
+			for _, i := range c.insertions {
+				args = append(args, "./"+path.Dir(i.file))
+			}
+			for _, dir := range c.packages {
+				args = append(args, "./"+dir)
+			}
+			cmd := exec.CommandContext(t.Context(), "go", args...)
+			cmd.Dir = source
+			if out, err := cmd.CombinedOutput(); err != nil {
+				t.Errorf("%s with the change to %s: %v\n%s", d.id, c.name, err, out)
 			}
 		}
 		if _, added, err := d.loyaltyChange.size("../.."); err != nil || added == 0 {
