@@ -16,6 +16,7 @@ var readmeRows = []string{
 	"bulk writes of 1 KB, MB/s",
 	"nodes' CPU time per GB of bulk writes, s",
 	"writes without linger, records/s",
+	"one record at a time, p50, ms",
 	"one record at a time, p99, ms",
 	"transactions of 100 records, records/s",
 	"small writes across three regions 60 ms apart, p50, ms",
