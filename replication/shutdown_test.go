@@ -102,6 +102,9 @@ func TestStopOneByOne(t *testing.T) {
 				if got := n.disk.machine(1).list(); !slices.Equal(got, want) {
 					t.Errorf("node %d, the %d. to stop, has applied %s, wanted %s", n.number, i+1, abbreviate(got), abbreviate(want))
 				}
+				// A successor that stops during its own election cannot confirm anything. No time passes here, so
+				// the last node still does not get an idle leader's periodic commit index.
+				synctest.Wait()
 			}
 		})
 	}
