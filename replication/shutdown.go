@@ -15,6 +15,8 @@ import (
 const (
 	// shutdownTimeout limits how long an orderly shutdown waits for other nodes.
 	shutdownTimeout = time.Second
+	// followerTimeout is the part of it for which a leader waits for followers beyond the majority. One of them may hang.
+	followerTimeout = 50 * time.Millisecond
 	// appliedPollInterval is the interval at which the applied index is checked.
 	appliedPollInterval = 5 * time.Millisecond
 )
@@ -56,10 +58,25 @@ func (in *raftInstance) transferOnShutdown(ctx context.Context) error {
 	if in.raft.State() != raft.Leader || in.mostCaughtUpVoter() == "" {
 		return nil
 	}
+	barrier := record.Index(in.raft.LastIndex()) + 1
 	if err := in.group.Barrier(ctx); err != nil {
 		return err
 	}
+	in.awaitFollowers(ctx, barrier)
 	return in.group.TransferLeadership(ctx)
+}
+
+// awaitFollowers waits briefly until all connected voters that keep up have an entry. The barrier only waits for a
+// majority, and once the successor has asked for votes, the others reject this leader's messages.
+func (in *raftInstance) awaitFollowers(ctx context.Context, entry record.Index) {
+	ctx, cancel := context.WithTimeout(ctx, followerTimeout)
+	defer cancel()
+	lacksEntry := func(f transferTarget) bool { return f.isCaughtUp && f.match < entry }
+	for slices.ContainsFunc(in.successors(), lacksEntry) {
+		if !pause(appliedPollInterval, ctx.Done()) {
+			return
+		}
+	}
 }
 
 // awaitApplied waits until the state machine has applied the given entry, or no leader could confirm that it is

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log"
 )
 
@@ -102,12 +103,57 @@ func TestStopOneByOne(t *testing.T) {
 				if got := n.disk.machine(1).list(); !slices.Equal(got, want) {
 					t.Errorf("node %d, the %d. to stop, has applied %s, wanted %s", n.number, i+1, abbreviate(got), abbreviate(want))
 				}
-				// A successor that stops during its own election cannot confirm anything. No time passes here, so
-				// the last node still does not get an idle leader's periodic commit index.
-				synctest.Wait()
 			}
 		})
 	}
+}
+
+// TestStopWithDistantFollower checks that all followers learn the final commit index from the stopping leader. The
+// successor's vote request takes a shorter way, and after it the distant follower would reject the old leader.
+func TestStopWithDistantFollower(t *testing.T) {
+	for range 20 { // The outcome depends on a race, which a leader that does not wait loses in one run of five.
+		inBubble(t, func(t *testing.T) {
+			c := newCluster(t, 3, nil)
+			c.pipes.SetLink("node1", "node3", network.Link{RoundTrip: 40 * time.Millisecond, BytesPerSecond: 1 << 30, BufferBytes: 1 << 20})
+			c.pipes.SetLink("node2", "node3", network.Link{RoundTrip: 2 * time.Millisecond, BytesPerSecond: 1 << 30, BufferBytes: 1 << 20})
+			c.startAll()
+			want := c.fill(1, "before", 3, nil)
+			c.agree(1, want)
+			if leader := c.leader(1); leader.number != 1 {
+				if err := leader.node.Group(1).TransferLeadershipTo(t.Context(), 1); err != nil {
+					t.Fatal(err)
+				}
+			}
+			pass(time.Second)
+			distant := c.nodes[3]
+			want = fillUnapplied(c, c.nodes[1], distant, want)
+			c.nodes[1].stop()
+			c.nodes[2].crash(rand.New(rand.NewPCG(1, 1)), 100)
+			distant.stop()
+			if got := distant.disk.machine(1).list(); !slices.Equal(got, want) {
+				t.Errorf("the distant follower has applied %s, wanted %s", abbreviate(got), abbreviate(want))
+			}
+		})
+	}
+}
+
+// TestStopWithSilentFollower checks that a follower that does not respond leaves enough time for the transfer.
+func TestStopWithSilentFollower(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		c.agree(1, c.fill(1, "before", 3, nil))
+		leader := c.leader(1)
+		silent := c.nodes[leader.number%3+1]
+		successor := c.nodes[silent.number%3+1]
+		c.pipes.Block(fmt.Sprintf("node%d", leader.number), fmt.Sprintf("node%d", silent.number))
+		defer c.pipes.UnblockAll()
+		start := time.Now()
+		leader.node.HandOverLeadership()
+		if got, elapsed := c.leader(1), time.Since(start); got != successor || elapsed > shutdownTimeout/5 {
+			t.Errorf("node %d leads after %v, wanted node %d", got.number, elapsed, successor.number)
+		}
+	})
 }
 
 // TestStopWithBacklog stops a leader whose state machine is far behind. Raft never answers what is still queued for it
