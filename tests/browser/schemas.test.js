@@ -56,3 +56,19 @@ test('an opened event of a stream is decoded', async (t) => {
   await tab.expand('version 0');
   await tab.sees('Protobuf, schema', '18446744073709551615');
 });
+
+test('an opened event is decoded if a header names its schema', async (t) => {
+  const framed = Buffer.from(records[0]?.value ?? '', 'base64');
+  const headers = [{ name: '__value_schema_id', valueBase64: framed.subarray(0, 5).toString('base64') }];
+  await cluster.api('POST', '/topics/events/records', [
+    { key: 'by-header', valueBase64: framed.subarray(5).toString('base64'), headers },
+    { key: 'by-header', valueBase64: '/wH+' },
+  ]);
+  const tab = await open(t);
+  await tab.visit('stream', { topic: 'events', key: 'by-header' });
+  await tab.expand('version 0');
+  await tab.sees('Avro, schema', '"id": 9007199254740993');
+  await tab.expand('version 1');
+  await tab.sees('ff 01 fe');
+  assert.doesNotMatch(await tab.text(), /not decoded/);
+});

@@ -58,12 +58,13 @@ export function undecodedNotice(reason, records = 0) {
 }
 
 /**
- * Returns the decoding of an event of the stream in the page's URL. A read of a stream has only the bytes.
+ * Returns the decoding of an event of the stream in the page's URL. A read of a stream has only the bytes,
+ * and lacks the header that may name their schema.
  * @param {string | undefined} base64 the event's data
  * @param {unknown} offset
  */
 export async function decodeEvent(base64, offset) {
-  if (!base64 || !atob(base64.slice(0, 4)).startsWith('\0')) return undefined;
+  if (!base64) return undefined;
   const parameters = new URLSearchParams(location.search);
   const key = decode(parameters.get('key'), parameters.get('key64') || undefined) ?? '';
   const url = urlOf(path`/topics/${parameters.get('topic') ?? ''}/records`, { offset: String(offset), limit: 1 });
