@@ -230,7 +230,7 @@ func (j *jsonCheck) allowsProperty(reader *node, t term, name string) bool {
 		case schema == nothing:
 			j.fail("the writer may have this property, and the reader's object is closed to it")
 		case len(writers) == 0:
-			j.fail(`the writer allows any value for this property, and the reader does not; to add properties later, a schema needs "additionalProperties": false`)
+			j.fail(`the writer allows any value for this property, and the reader does not; a property can only be added if the writer has "additionalProperties": false`)
 		default:
 			j.descend("", schema, writers...)
 		}

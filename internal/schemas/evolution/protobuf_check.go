@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
 )
 
 // A protobufCheck matches messages by name and fields by number.
@@ -99,6 +100,9 @@ func (p *protobufCheck) compareMessages(reader, writer protoreflect.MessageDescr
 		if kept[oneof] = true; source != nil {
 			p.compareFields(field, source)
 		}
+		if source != nil && isRenumbered(field, source) {
+			p.reject("the writer has %s in field %d, and a name has moved to another number; keep the numbers, or mark a replaced field as deprecated", source.Name(), field.Number())
+		}
 		if source != nil && oneof != "" {
 			first[oneof], kept[oneofOf(source)] = cmp.Or(first[oneof], source), true
 			if other := first[oneof]; other != source && (oneofOf(source) == "" || oneofOf(source) != oneofOf(other)) {
@@ -114,6 +118,20 @@ func (p *protobufCheck) compareMessages(reader, writer protoreflect.MessageDescr
 			p.leave()
 		}
 	}
+}
+
+// isRenumbered reports whether two fields with one number mean different things. A new name alone is harmless,
+// but not if the other side uses that name for another number. A deprecated field may give up its name.
+func isRenumbered(a, b protoreflect.FieldDescriptor) bool {
+	if a.Name() == b.Name() || a.IsExtension() || b.IsExtension() || isDeprecated(a) || isDeprecated(b) {
+		return false
+	}
+	return a.ContainingMessage().Fields().ByName(b.Name()) != nil || b.ContainingMessage().Fields().ByName(a.Name()) != nil
+}
+
+func isDeprecated(field protoreflect.FieldDescriptor) bool {
+	options, _ := field.Options().(*descriptorpb.FieldOptions)
+	return options.GetDeprecated()
 }
 
 // protobufPromotions lists the other kinds whose values each kind reads unchanged.

@@ -25,6 +25,12 @@ func message2(body string) string { return proto2 + "message M { " + body + " }"
 var protobufChanges = []change{
 	{"field", message("int32 a = 1;"), message("int32 a = 1; string b = 2;"), "", ""},
 	{"name", message("int32 a = 1;"), message("optional int32 b = 1;"), "", ""},
+	{"number", message("int32 a = 1;"), message("reserved 1; string a = 2;"), "", ""},
+	{
+		"renumbered", message("int32 price = 1; int32 qty = 2;"), message("int32 price = 1; int32 discount = 2; int32 qty = 3;"),
+		"M.discount: the writer has qty in field 2", "M.qty: the writer has discount in field 2",
+	},
+	{"replaced", message("int32 a = 1;"), message("int32 old_a = 1 [deprecated = true]; string a = 2;"), "", ""},
 	{"wider", message("int32 a = 1;"), message("int64 a = 1;"), "", "M.a: the reader's int32 cannot read every value of the writer's int64 in field 1"},
 	{"encoding", message("int32 a = 1;"), message("sint32 a = 1;"), "M.a: the reader's sint32", "M.a: the reader's int32"},
 	{"bytes", message("string a = 1;"), message("bytes a = 1;"), "", "M.a: the reader's string"},
