@@ -49,7 +49,7 @@ covers. If it is incompatible, print the reasons and exit with status 1.
 		t := &command.Table{}
 		if verdict.Compatible {
 			t.Add("compatible")
-			c.noteIfNew(ctx, args[0])
+			c.noteIfNew(ctx, args[0], "so it accepts any schema")
 		}
 		for _, reason := range verdict.Messages {
 			t.Add(reason)
@@ -60,11 +60,4 @@ covers. If it is incompatible, print the reasons and exit with status 1.
 		}
 		return fmt.Errorf("the schema is incompatible with subject %s; change it, or the level with 'stela schema compatibility'", args[0])
 	})
-}
-
-// noteIfNew keeps a misspelled subject from passing unnoticed.
-func (c *input) noteIfNew(ctx context.Context, subject string) {
-	if err := c.get(ctx, subjectPath(subject)+"/versions", new([]int)); codeOf(err) == noSubject {
-		fmt.Fprintln(c.Err, cli.NoteLine("subject %s has no versions, so it accepts any schema", subject))
-	}
 }

@@ -54,6 +54,9 @@ With the suffix _TRANSITIVE, the first three check all versions.`,
 		if (len(args) == 1) == c.global {
 			return command.Usagef("give either a subject or --global")
 		}
+		if len(args) == 1 && slices.Contains(levels, args[0]) && !flags.Changed("set") && !c.reset {
+			return command.Usagef("%s is a level; to set it, give --set %[1]s with a subject or --global", args[0])
+		}
 		level := strings.ToUpper(strings.ReplaceAll(c.set, "-", "_"))
 		if flags.Changed("set") && !slices.Contains(levels, level) {
 			return command.Usagef("--set is %q; use one of %s", c.set, strings.Join(levels, ", "))
@@ -84,6 +87,9 @@ func (c *compatibility) run(ctx context.Context, subject, level string) (err err
 	}
 	if err != nil {
 		return err
+	}
+	if !c.global {
+		c.noteIfNew(ctx, subject, "so check its name unless it is new")
 	}
 	t := &command.Table{Header: []string{"COMPATIBILITY", "SOURCE"}}
 	t.Add(config.CompatibilityLevel, source)

@@ -2,6 +2,7 @@ package schemacmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -84,8 +85,11 @@ func (c *deletion) remove(ctx context.Context, subject string) (versions []int32
 		path, result = versionPath(subject, c.version), &versions[0]
 	}
 	err = c.call(ctx, http.MethodDelete, path, nil, result)
-	if c.permanent && (err == nil || codeOf(err) == subjectDeleted || codeOf(err) == versionDeleted) {
+	switch wasDeleted := codeOf(err) == subjectDeleted || codeOf(err) == versionDeleted; {
+	case c.permanent && (err == nil || wasDeleted):
 		err = c.call(ctx, http.MethodDelete, path+"?permanent=true", nil, result)
+	case wasDeleted:
+		err = errors.New("it is already deleted; add --permanent to remove it for good")
 	}
 	return versions, err
 }

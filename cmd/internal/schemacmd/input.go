@@ -60,6 +60,9 @@ func (c *input) read(ctx context.Context, file string) (*version, error) {
 	if v.Schema, err = c.readText(file); err != nil {
 		return nil, fmt.Errorf("read the schema: %w", err)
 	}
+	if isRequestBody(v.Schema) {
+		return nil, fmt.Errorf("%s holds a request for the registry's API; give only the text of its member \"schema\", which 'jq -r .schema' prints", file)
+	}
 	if v.Type == "JSON" && c.kind == "" && isAvro(v.Schema) {
 		v.Type = avro
 	}
@@ -105,6 +108,15 @@ func (c *input) readText(name string) (string, error) {
 func isAvro(text string) bool {
 	var schema struct{ Type string }
 	return json.Unmarshal([]byte(text), &schema) == nil && slices.Contains([]string{"record", "enum", "fixed"}, schema.Type)
+}
+
+// isRequestBody recognizes the form in which Confluent's API takes a schema. As a JSON Schema, it would allow any value.
+func isRequestBody(text string) bool {
+	var body struct {
+		Schema string
+		Type   any
+	}
+	return json.Unmarshal([]byte(text), &body) == nil && body.Schema != "" && body.Type == nil
 }
 
 // parseReference splits from the right, because a name in JSON Schema may be any URL. The version 0 is the latest.

@@ -29,17 +29,21 @@ func newList(g *cli.Globals) *cobra.Command {
 		if err := c.get(ctx, "/schemas?"+query.Encode(), &versions); err != nil {
 			return err
 		}
-		return c.Print(versions, tableOf(versions))
+		return c.Print(versions, tableOf(versions, deleted))
 	})
 }
 
 // tableOf also fills in the types that the registry has left out.
-func tableOf(versions []version) *command.Table {
+func tableOf(versions []version, withStatus bool) *command.Table {
 	t := &command.Table{Header: []string{"SUBJECT", "VERSION", "ID", "TYPE"}}
+	if withStatus {
+		t.Header = append(t.Header, "STATUS")
+	}
 	for i := range versions {
 		v := &versions[i]
 		v.Type = cmp.Or(v.Type, avro)
-		t.Add(v.Subject, v.Version, v.ID, v.Type)
+		row := []any{v.Subject, v.Version, v.ID, v.Type, v.status()}
+		t.Add(row[:len(t.Header)]...)
 	}
 	return t
 }

@@ -2,6 +2,7 @@ package schemacmd
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,11 @@ already has the schema, the command prints that version and changes nothing.
 		if err := c.call(ctx, http.MethodPost, subjectPath(args[0])+"/versions", schema, &registered); err != nil {
 			return err
 		}
-		return c.Print(registered, tableOf([]version{registered}))
+		// Registering an earlier file again looks like a rollback, but is none.
+		var newest version
+		if c.get(ctx, versionPath(args[0], latest), &newest) == nil && newest.Version > registered.Version {
+			fmt.Fprintln(c.Err, cli.NoteLine("version %d is still the latest; to return to version %d, delete the later ones", newest.Version, registered.Version))
+		}
+		return c.Print(registered, tableOf([]version{registered}, false))
 	})
 }

@@ -49,6 +49,14 @@ type version struct {
 	Type       string      `json:"schemaType,omitempty"` // The registry leaves out AVRO.
 	References []reference `json:"references,omitempty"`
 	Schema     string      `json:"schema,omitempty"`
+	Deleted    bool        `json:"deleted,omitempty"`
+}
+
+func (v *version) status() string {
+	if v.Deleted {
+		return "deleted"
+	}
+	return "active"
 }
 
 type reference struct {
@@ -105,6 +113,13 @@ func (c *schemaCommand) call(ctx context.Context, method, path string, body, res
 
 func (c *schemaCommand) get(ctx context.Context, path string, result any) error {
 	return c.call(ctx, http.MethodGet, path, nil, result)
+}
+
+// noteIfNew keeps a misspelled subject from passing unnoticed.
+func (c *schemaCommand) noteIfNew(ctx context.Context, subject, consequence string) {
+	if err := c.get(ctx, subjectPath(subject)+"/versions", new([]int)); codeOf(err) == noSubject {
+		fmt.Fprintln(c.Err, cli.NoteLine("subject %s has no versions, %s", subject, consequence))
+	}
 }
 
 // codeOf returns the registry's code of an error, or "".

@@ -89,6 +89,9 @@ func (c *show) print(d *description) error {
 	if len(d.Versions) > 0 {
 		t.Add("subject", d.Subject)
 		t.Add("version", d.Version)
+		if c.deleted {
+			t.Add("status", d.status())
+		}
 		t.Add("all versions", cli.JoinNumbers(d.Versions))
 	}
 	t.Add("id", d.ID)
