@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/placed"
+	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/tests/testcluster"
@@ -45,6 +46,7 @@ func testMove(t *testing.T, test func(*move)) {
 func newSide(t *testing.T, retentionHours string) *side {
 	s := &side{t: t, nodes: testcluster.NewVirtual(t, 1, func(config *server.Config) {
 		config.BrokerConfigs = map[string]string{"log.retention.hours": retentionHours}
+		config.ParseSchema = evolution.Parse
 	})}
 	s.cluster = newCluster("a cluster", s.client())
 	return s

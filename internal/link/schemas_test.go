@@ -11,10 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// wantFromRegistry sends a request whose line has a method, a path, and perhaps a body.
 func (s *side) wantFromRegistry(line, want string) {
 	s.t.Helper()
-	method, path, _ := strings.Cut(line, " ")
-	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.nodes.HTTP(1)+"/schema-registry"+path, nil)
+	method, rest, _ := strings.Cut(line, " ")
+	path, body, _ := strings.Cut(rest, " ")
+	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+s.nodes.HTTP(1)+"/schema-registry"+path, strings.NewReader(body))
 	check(s.t, err)
 	response, err := (&http.Transport{DialContext: s.nodes.ClientConfig().Dial, DisableKeepAlives: true}).RoundTrip(request)
 	check(s.t, err)
@@ -47,6 +49,8 @@ func TestSchemasKeepTheirIDs(t *testing.T) {
 		check(m.T, m.promote("_schemas"))
 		m.to.wantFromRegistry("GET /subjects/s/versions/latest", `"version":2,"id":57,`)
 		m.to.wantFromRegistry("DELETE /subjects/s", "[1,2]")
+		// The old registry may still give out id 58.
+		m.to.wantFromRegistry(`POST /subjects/new/versions {"schema":"\"long\""}`, `{"id":1000058,`)
 		m.wantError(produce(m.to.client(), "_schemas", "x"), "POLICY_VIOLATION")
 	})
 }

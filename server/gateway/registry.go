@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,27 +32,36 @@ func (s *Server) addRegistryRoutes() {
 	}
 	counted := s.counted.Route("schema_registry")
 	for _, route := range registry.Routes() {
-		handler := s.forThisCluster(s.guard(anyUser, afterBody(s.throttle(access.RequestPercentage, func(r *httpserver.Request) error {
-			return s.serveRegistry(&route, r)
-		}))))
+		serve := afterBody(s.throttle(access.RequestPercentage, func(r *httpserver.Request) error { return s.serveRegistry(&route, r) }))
+		handler := s.forThisCluster(s.guard(anyUser, func(r *httpserver.Request) error {
+			// A body takes memory that all users share, so only a permitted request may send one.
+			if r.HTTP.IsPost() || r.HTTP.IsPut() {
+				if err := s.config.Registry.Admit(&route, s.registryRequest(r)); err != nil {
+					return registryProblem(err)
+				}
+			}
+			return serve(r)
+		}))
 		for _, end := range []string{"", "/"} {
 			s.http.Handle(httpserver.Route{Method: route.Method, Path: registry.Path + route.Path + end, Handler: handler, Metrics: counted})
 		}
 	}
 }
 
-func (s *Server) serveRegistry(route *registry.Route, r *httpserver.Request) error {
-	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
-	if err != nil {
+// registryRequest returns a request without its query and its body.
+func (s *Server) registryRequest(r *httpserver.Request) *registry.Request {
+	return &registry.Request{Context: r.Context, Variable: r.Variable, Caller: registryCaller{s, r}, User: s.quotaUser(r)}
+}
+
+func (s *Server) serveRegistry(route *registry.Route, r *httpserver.Request) (err error) {
+	q := s.registryRequest(r)
+	if q.Query, err = url.ParseQuery(string(r.HTTP.URI().QueryString())); err != nil {
 		return badRequest("%v", err)
 	}
-	body, err := bodyOf(r)
-	if err != nil {
+	if q.Body, err = bodyOf(r); err != nil {
 		return err
 	}
-	response, err := s.config.Registry.Serve(route, &registry.Request{
-		Context: r.Context, Variable: r.Variable, Query: query, Body: body, Caller: registryCaller{s, r},
-	})
+	response, err := s.config.Registry.Serve(route, q)
 	if err != nil {
 		return registryProblem(err)
 	}
@@ -83,15 +93,18 @@ func registryProblem(err error) error {
 }
 
 // restateForRegistry gives all errors below the registry's path the form that its clients parse, also those of
-// logins and of unknown routes.
+// logins and of unknown routes. It also responds to those clients if their URL lacks the path.
 func restateForRegistry(r *httpserver.Request, p *problem) {
-	if path := r.Path(); path != registry.Path && !strings.HasPrefix(path, registry.Path+"/") {
-		return
-	}
 	e := registry.Error{Code: registry.CodeOf(p.Status), Message: cmp.Or(p.Detail, p.Title)}
-	if len(p.Members) > 0 && p.Members[0].Name == codeMember {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.Path(), "/"), "/")
+	switch isMissing := p.Status == fasthttp.StatusNotFound; {
+	case isMissing && slices.Contains([]string{"subjects", "schemas", "compatibility", "config", "mode"}, first):
+		e.Message = "add " + registry.Path + " to the registry's URL"
+	case "/"+first != registry.Path:
+		return
+	case len(p.Members) > 0 && p.Members[0].Name == codeMember:
 		e.Code, _ = strconv.Atoi(string(p.Members[0].Value))
-	} else if p.Status == fasthttp.StatusNotFound {
+	case isMissing:
 		e.Message = "the schema registry has no such route"
 	}
 	body, _ := json.Marshal(e) // It has only a number and a string.

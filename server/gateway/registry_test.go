@@ -1,8 +1,11 @@
 package gateway_test
 
 import (
+	"bufio"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -11,7 +14,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/internal/schemas/formats"
 	"github.com/stela-db/stela/internal/testkit/bubble"
@@ -301,4 +306,68 @@ func TestRegistryOnThreeNodes(t *testing.T) {
 			expect(situation.name, "/subjects/other/versions/1", situation.miss)
 		}
 	})
+}
+
+// Otherwise any login could use up the memory for bodies.
+func TestRegistryChecksPermissionsBeforeTheBody(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		n.addUser("eve", "secret")
+		config := n.tls.Clone()
+		config.ServerName, config.GetClientCertificate = "n1", nil
+		names := strings.NewReplacer("{subject+}", "orders-value", "{version+}", "1")
+		for _, route := range registry.Routes() {
+			if route.Method != http.MethodPost && route.Method != http.MethodPut {
+				continue
+			}
+			plain, err := n.dial(n.t.Context(), "tcp", "n1:9644")
+			if err != nil {
+				n.t.Fatal(err)
+			}
+			conn := tls.Client(plain, config)
+			line := route.Method + " /schema-registry" + names.Replace(route.Path)
+			fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: n1:9644\r\nAuthorization: Basic %s\r\nContent-Length: 1000000\r\n\r\n%s",
+				line, base64.StdEncoding.EncodeToString([]byte("eve:secret")), strings.Repeat(" ", 20_000))
+			if status, err := bufio.NewReader(conn).ReadString('\n'); !strings.HasPrefix(status, "HTTP/1.1 403") {
+				n.t.Errorf("%s: %q, %v", line, status, err)
+			}
+			conn.Close()
+		}
+	}, withRegistry)
+}
+
+// Confluent's registry has no path, so users forget Stela's.
+func TestRegistryNamesItsPath(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		for _, line := range []string{"POST /subjects/s/versions", "GET /schemas/ids/1", "GET /config", "GET /mode/s", "POST /compatibility/subjects/s/versions"} {
+			n.expect(who{}, line, "", 404, `{"error_code":404,"message":"add /schema-registry to the registry's URL"}`)
+		}
+		n.expect(who{}, "GET /models", "", 404, "/openapi.yaml")
+	}, withRegistry)
+}
+
+func TestFillingTheRegistrysTopicIsAnImport(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		eve := who{user: "eve", password: "secret"}
+		n.addUser("eve", "secret")
+		n.allow(acl("eve", "*", kadm.OpAll))
+		n.expect(eve, "POST /v1/topics", `{"name":"_schemas","configs":{"copy.source":"old"}}`, 201, "")
+		kafka := n.kafkaAs(eve)
+		defer kafka.Close()
+		fill := func() error {
+			writer := placed.NewWriter(kafka)
+			found, err := writer.Partitions(n.t.Context(), "_schemas")
+			if err != nil {
+				return err
+			}
+			found["_schemas"][0].Add(&placed.Record{Timestamp: 1, Key: []byte("k"), Value: []byte("v")})
+			return writer.Flush(n.t.Context(), found["_schemas"]...)
+		}
+		if err := fill(); !errors.Is(err, kerr.TopicAuthorizationFailed) || !strings.Contains(err.Error(), "Alter on the cluster") {
+			n.t.Errorf("without Alter on the cluster: %v", err)
+		}
+		n.allow(acl("eve", "", kadm.OpAlter))
+		if err := fill(); err != nil {
+			n.t.Errorf("with it: %v", err)
+		}
+	}, withRegistry)
 }

@@ -22,6 +22,7 @@ const maxAuditedCopies = 100_000
 var (
 	errPlacementAccess = fmt.Errorf("placed batches need the permission Create: %w", errTopicAccess)
 	errOtherCreator    = fmt.Errorf("another user has created the topic, so filling or opening it also needs the permission Alter or Delete: %w", errTopicAccess)
+	errSchemaImport    = fmt.Errorf("filling the schema registry's topic imports ids, so it also needs the permission Alter on the cluster: %w", errTopicAccess)
 )
 
 // mayComplete reports whether a client with Write and Create may fill and open a topic.
@@ -42,6 +43,9 @@ func (p *produceDecoder) authorizePlacement(topic *meta.Topic) error {
 	}
 	if !r.mayComplete(topic) {
 		return errOtherCreator
+	}
+	if r.broker().View().IsRegistryTopic(topic.Name) && !r.allows(access.Alter, access.Cluster, access.ClusterName) {
+		return errSchemaImport
 	}
 	if control.Auditor == nil || !topic.Options.Closed || p.auditedCopies[topic.ID] {
 		return nil

@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,7 +21,7 @@ func isLevel(name string) bool { return slices.Contains(levels, name) }
 
 // incompatibilities returns why the parsed candidate may not follow some versions at a level. It stops at the
 // newest version that gives a reason.
-func (c *candidate) incompatibilities(ctx context.Context, level string, earlier []*version) ([]string, error) {
+func (c *candidate) incompatibilities(level string, earlier []*version) ([]string, error) {
 	direction, isTransitive := strings.CutSuffix(level, "_TRANSITIVE")
 	if direction == "NONE" {
 		return nil, nil
@@ -31,25 +30,21 @@ func (c *candidate) incompatibilities(ctx context.Context, level string, earlier
 		earlier = earlier[max(0, len(earlier)-1):]
 	}
 	for _, v := range slices.Backward(earlier) {
-		old, err := c.registry.parse(ctx, c.state, &v.content)
+		old, err := c.registry.parse(c.request, c.state, &v.content)
 		if isSchemaFault(err) {
 			return []string{fmt.Sprintf("version %d cannot be compared, because it is invalid here: %v", v.number, err)}, nil
 		} else if err != nil {
 			return nil, err
 		}
-		if reasons, err := c.compare(ctx, direction, old, v.number); err != nil || len(reasons) > 0 {
-			return reasons, err
+		if reasons := c.compare(direction, old, v.number); len(reasons) > 0 {
+			return reasons, nil
 		}
 	}
 	return nil, nil
 }
 
 // compare returns why the candidate may not follow one version, in the direction BACKWARD, FORWARD or FULL.
-func (c *candidate) compare(ctx context.Context, direction string, old schemas.Schema, number int32) (reasons []string, _ error) {
-	if err := acquire(ctx, c.registry.parsing); err != nil {
-		return nil, err
-	}
-	defer func() { <-c.registry.parsing }()
+func (c *candidate) compare(direction string, old schemas.Schema, number int32) (reasons []string) {
 	if direction != "FORWARD" {
 		for _, reason := range c.parsed.CheckReads(old) {
 			reasons = append(reasons, fmt.Sprintf("it cannot read data of version %d: %s", number, reason))
@@ -63,7 +58,7 @@ func (c *candidate) compare(ctx context.Context, direction string, old schemas.S
 	if more := len(reasons) - maxReasons; more > 0 {
 		reasons = append(reasons[:maxReasons], fmt.Sprintf("and %d more", more))
 	}
-	return reasons, nil
+	return reasons
 }
 
 type verdict struct {
@@ -73,7 +68,7 @@ type verdict struct {
 
 // testCompatibility compares a schema with one version, or with those that a registration would compare it with.
 func (r *Registry) testCompatibility(q *Request) (any, error) {
-	s, err := r.currentOfSubject(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -92,11 +87,11 @@ func (r *Registry) testCompatibility(q *Request) (any, error) {
 			return nil, err
 		}
 	}
-	c := r.candidate(s, body)
-	if err := c.parse(q.Context); err != nil {
+	c := r.candidate(q, s, body)
+	if err := c.parse(); err != nil {
 		return nil, err
 	}
-	reasons, err := c.incompatibilities(q.Context, s.level(q.subject()), earlier)
+	reasons, err := c.incompatibilities(s.level(q.subject()), earlier)
 	result := verdict{IsCompatible: len(reasons) == 0}
 	if q.flag("verbose") {
 		result.Messages = append([]string{}, reasons...)

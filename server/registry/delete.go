@@ -73,11 +73,7 @@ func (r *Registry) deleteVersion(q *Request) (any, error) {
 
 // delete has what both deletions share. It calls decide with all versions of the subject.
 func (r *Registry) delete(q *Request, decide func(s *state, all []*version) (decision, error)) (any, error) {
-	needed := onSubject(access.Delete, q.subject())
-	if err := q.require(needed); err != nil {
-		return nil, err
-	}
-	return r.write(q, needed, func(s *state) (decision, error) {
+	return r.write(q, onSubject(access.Delete, q.subject()), func(s *state) (decision, error) {
 		all := s.versions(q.subject())
 		if len(all) == 0 {
 			return decision{}, noSubject(q.subject())

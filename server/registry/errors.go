@@ -71,6 +71,10 @@ func unavailable(err error) error {
 	return errorf(codeStorage, "the schema registry is not available; try again: %v", err)
 }
 
+func errTooSlow() error {
+	return errorf(codeStorage, "the schema registry has not finished in time; try again")
+}
+
 func noSubject(subject string) error {
 	return errorf(codeNoSubject, "Subject %.200q not found", subject)
 }

@@ -24,6 +24,7 @@ import (
 type memoryLog struct {
 	mu      sync.Mutex // guards the fields below
 	records []Record   // by offset; those without a key are gaps
+	topic   record.TopicID
 	lineage history.Lineage
 	closed  string
 	noLead  bool
@@ -36,7 +37,7 @@ func (l *memoryLog) Lineage() history.Lineage      { return l.lineage }
 func (l *memoryLog) Applied() (record.TopicID, record.Offset, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return record.TopicID{1}, record.Offset(len(l.records)), nil
+	return l.topic, record.Offset(len(l.records)), nil
 }
 
 func (l *memoryLog) CatchUp(context.Context) error {

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -60,8 +59,8 @@ func missingReference(to reference) error {
 	return errorf(codeInvalidSchema, "reference %.200q: version %d of subject %.200q not found; register it first", to.Name, to.Version, to.Subject)
 }
 
-// parse validates a schema. The result is not kept, because it is many times larger than the text.
-func (r *Registry) parse(ctx context.Context, s *state, c *content) (schemas.Schema, error) {
+// parse validates a schema. The request keeps its turn until endParsing, and must not keep the result longer.
+func (r *Registry) parse(q *Request, s *state, c *content) (_ schemas.Schema, err error) {
 	if r.config.Parse == nil {
 		return nil, errorf(http.StatusNotImplemented, "this node is embedded in a program that cannot parse schemas; use a node of the program stela")
 	}
@@ -69,10 +68,14 @@ func (r *Registry) parse(ctx context.Context, s *state, c *content) (schemas.Sch
 	if err := v.add(reference{Name: "schema"}, c); err != nil {
 		return nil, err
 	}
-	if err := acquire(ctx, r.parsing); err != nil {
-		return nil, err
+	if q.endTurn == nil {
+		if q.endTurn, err = r.parsing.take(q.Context, q.User); err != nil {
+			return nil, err
+		}
 	}
-	defer func() { <-r.parsing }()
+	if q.Context.Err() != nil { // A transitive check may parse thousands of versions.
+		return nil, errTooSlow()
+	}
 	parsed, err := r.config.Parse(c.format(), v.sources)
 	switch {
 	case errors.Is(err, schemas.ErrTooLarge):
@@ -81,6 +84,13 @@ func (r *Registry) parse(ctx context.Context, s *state, c *content) (schemas.Sch
 		return nil, errorf(codeInvalidSchema, "Invalid schema: %v", err)
 	}
 	return parsed, nil
+}
+
+func (q *Request) endParsing() {
+	if q.endTurn != nil {
+		q.endTurn()
+		q.endTurn = nil
+	}
 }
 
 // isSchemaFault reports whether an error of parse is due to the schema, and not to this node.
@@ -93,14 +103,15 @@ func isSchemaFault(err error) bool {
 type candidate struct {
 	content
 	registry *Registry
+	request  *Request
 	state    *state
 	parsed   schemas.Schema
 }
 
 // parse also replaces a serialized descriptor with the text to store.
-func (c *candidate) parse(ctx context.Context) (err error) {
+func (c *candidate) parse() (err error) {
 	if c.parsed == nil {
-		if c.parsed, err = c.registry.parse(ctx, c.state, &c.content); err != nil {
+		if c.parsed, err = c.registry.parse(c.request, c.state, &c.content); err != nil {
 			return err
 		}
 		c.Text = c.parsed.Text()
@@ -109,18 +120,18 @@ func (c *candidate) parse(ctx context.Context) (err error) {
 }
 
 // among returns the newest of some versions that has the candidate's schema in any spelling, or nil.
-func (c *candidate) among(ctx context.Context, versions []*version) (*version, error) {
+func (c *candidate) among(versions []*version) (*version, error) {
 	versions = filter(versions, func(v *version) bool { return v.Type == c.Type && slices.Equal(v.References, c.References) })
 	if v := last(filter(versions, func(v *version) bool { return v.Text == c.Text })); v != nil {
 		return v, nil
 	}
-	if err := c.parse(ctx); err != nil {
+	if err := c.parse(); err != nil {
 		return nil, err
 	}
 	wanted := c.parsed.Fingerprint()
 	for _, v := range slices.Backward(versions) {
 		if v.fingerprint.Load() == nil {
-			parsed, err := c.registry.parse(ctx, c.state, &v.content)
+			parsed, err := c.registry.parse(c.request, c.state, &v.content)
 			if isSchemaFault(err) {
 				continue // Another registry has accepted it.
 			} else if err != nil {

@@ -18,7 +18,7 @@ type Caller interface {
 	Changed(o access.Operation, resource access.Resource, details map[string]any, err error)
 }
 
-// A permission is an operation on a resource. As an error, it is what the caller lacks. Only Serve passes that
+// A permission is an operation on a resource. As an error, it is what the caller lacks. Only reportDenial passes that
 // to the audit log, because a request may first be decided on an old state.
 type permission struct {
 	operation access.Operation
@@ -42,6 +42,29 @@ func onTopic(o access.Operation, topic string) permission {
 // onSubject returns the permission for a subject, which is that for its topic.
 func onSubject(o access.Operation, subject string) permission {
 	return onTopic(o, schemas.TopicOf(subject))
+}
+
+// onSettings returns the permission to change the settings that the path names.
+func (q *Request) onSettings() permission {
+	if q.subject() == "" {
+		return administration
+	}
+	return onSubject(access.AlterConfigs, q.subject())
+}
+
+// These admit a request by its path alone.
+
+func anyone(*Request) error          { return nil }
+func readers(q *Request) error       { return q.requireRead(q.subject()) }
+func writers(q *Request) error       { return q.require(onSubject(access.Write, q.subject())) }
+func deleters(q *Request) error      { return q.require(onSubject(access.Delete, q.subject())) }
+func configEditors(q *Request) error { return q.require(q.onSettings()) }
+
+func configReaders(q *Request) error {
+	if q.subject() == "" || q.has(onSubject(access.DescribeConfigs, q.subject())) {
+		return nil
+	}
+	return readers(q)
 }
 
 // has also accepts the same operation on the registry's own topic, which stands for all subjects.

@@ -31,7 +31,7 @@ func (v *version) body() *schemaBody {
 func (r *Registry) present(q *Request, s *state, v *version) (any, error) {
 	body := v.body()
 	if v.Type == formatProtobuf && q.Query.Get("format") == "serialized" {
-		parsed, err := r.parse(q.Context, s, &v.content)
+		parsed, err := r.parse(q, s, &v.content)
 		if err != nil {
 			return nil, err
 		}
@@ -211,16 +211,8 @@ func (q *Request) versionOf(s *state) (*version, error) {
 	return nil, noVersion(q.subject(), q.Variable("version"))
 }
 
-// currentOfSubject returns the current state, if the caller may read the path's subject.
-func (r *Registry) currentOfSubject(q *Request) (*state, error) {
-	if err := q.requireRead(q.subject()); err != nil {
-		return nil, err
-	}
-	return r.current(q.Context)
-}
-
 func (r *Registry) listVersions(q *Request) (any, error) {
-	s, err := r.currentOfSubject(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -233,9 +225,6 @@ func (r *Registry) listVersions(q *Request) (any, error) {
 
 // getVersion serves a numbered version without a leader, because the references of a known id name such versions.
 func (r *Registry) getVersion(q *Request) (any, error) {
-	if err := q.requireRead(q.subject()); err != nil {
-		return nil, err
-	}
 	number, err := q.version()
 	if err != nil {
 		return nil, err
@@ -256,7 +245,7 @@ func (r *Registry) getVersion(q *Request) (any, error) {
 }
 
 func (r *Registry) listReferrers(q *Request) (any, error) {
-	s, err := r.currentOfSubject(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -273,7 +262,7 @@ func (r *Registry) getByMetadata(q *Request) (any, error) {
 	if len(names) != len(values) {
 		return nil, errorf(http.StatusBadRequest, "each parameter key needs a parameter value")
 	}
-	s, err := r.currentOfSubject(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}

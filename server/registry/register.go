@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"context"
 	"crypto/md5"
 	"math"
 	"slices"
@@ -42,8 +41,8 @@ func (q *Request) submission() (*submission, error) {
 }
 
 // candidate returns a submission with numbers for the references that name the latest version.
-func (r *Registry) candidate(s *state, body *submission) *candidate {
-	c := &candidate{content: body.content, registry: r, state: s}
+func (r *Registry) candidate(q *Request, s *state, body *submission) *candidate {
+	c := &candidate{content: body.content, registry: r, request: q, state: s}
 	c.References = slices.Clone(c.References)
 	for i, to := range c.References {
 		if v := last(live(s.versions(to.Subject))); to.Version == latest && v != nil {
@@ -54,7 +53,7 @@ func (r *Registry) candidate(s *state, body *submission) *candidate {
 }
 
 func (r *Registry) lookUp(q *Request) (any, error) {
-	s, err := r.currentOfSubject(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -66,8 +65,8 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := r.candidate(s, body)
-	v, err := c.among(q.Context, filter(versions, c.fits))
+	c := r.candidate(q, s, body)
+	v, err := c.among(filter(versions, c.fits))
 	if err != nil {
 		return nil, err
 	}
@@ -85,10 +84,7 @@ type registered struct {
 }
 
 func (r *Registry) register(q *Request) (any, error) {
-	subject, needed := q.subject(), onSubject(access.Write, q.subject())
-	if err := q.require(needed); err != nil {
-		return nil, err
-	}
+	subject := q.subject()
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
@@ -96,10 +92,10 @@ func (r *Registry) register(q *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.write(q, needed, func(s *state) (decision, error) {
-		c := r.candidate(s, body)
+	return r.write(q, onSubject(access.Write, subject), func(s *state) (decision, error) {
+		c := r.candidate(q, s, body)
 		// Serializers register their schemas at every start, which must also work while nothing may change.
-		v, err := c.among(q.Context, filter(live(s.versions(subject)), func(v *version) bool {
+		v, err := c.among(filter(live(s.versions(subject)), func(v *version) bool {
 			return c.fits(v) && (body.ID <= 0 || v.id == body.ID) && (body.Version <= 0 || v.number == body.Version)
 		}))
 		var records []Record
@@ -143,12 +139,13 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 			v.number = body.Version
 		}
 		v.schema, err = c.imported(q, v, body.ID)
+		records = s.noteImport(body.ID)
 	case body.ID > 0:
 		err = errorf(codeForbidden, "only a subject in mode IMPORT takes an id; leave it out, or change the mode")
 	case body.Version > 0 && body.Version != v.number:
 		err = errorf(codeInvalidVersion, "the next version of subject %.200q is %d, not %d", v.subject, v.number, body.Version)
 	default:
-		v.schema, records, err = r.evolved(q.Context, c, v.subject)
+		v.schema, records, err = r.evolved(c, v.subject)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -157,10 +154,10 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 }
 
 // evolved returns the schema for a subject's next version, and the records that its id needs.
-func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*schema, []Record, error) {
+func (r *Registry) evolved(c *candidate, subject string) (*schema, []Record, error) {
 	s, level := c.state, c.state.level(subject)
 	earlier := live(s.versions(subject))
-	reasons, err := c.incompatibilities(ctx, level, earlier)
+	reasons, err := c.incompatibilities(level, earlier)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -176,7 +173,7 @@ func (r *Registry) evolved(ctx context.Context, c *candidate, subject string) (*
 			c.RuleSet = previous.RuleSet
 		}
 	}
-	same, err := c.among(ctx, filter(slices.Concat(s.withWordsOf(c.Text), s.versions(subject)), c.hasAnnotationsOf))
+	same, err := c.among(filter(slices.Concat(s.withWordsOf(c.Text), s.versions(subject)), c.hasAnnotationsOf))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -208,7 +205,7 @@ func (c *candidate) imported(q *Request, v *version, id int32) (*schema, error) 
 		}
 		return c.asSchema(id), nil
 	}
-	same, err := c.among(q.Context, filter([]*version{holder}, c.hasAnnotationsOf))
+	same, err := c.among(filter([]*version{holder}, c.hasAnnotationsOf))
 	switch {
 	case err != nil:
 		return nil, err

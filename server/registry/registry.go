@@ -6,7 +6,7 @@
 // there. Otherwise it starts again. The registry therefore needs no leader and no goroutine of its own.
 //
 // An id names one schema for ever. A permanent deletion leaves a record of the id, and the ids skip ahead
-// after a restore or a recovery; see ids.go.
+// after a restore, a recovery or a migration; see ids.go.
 //
 // server/gateway serves the Routes, and identifies the callers.
 //
@@ -29,8 +29,6 @@ import (
 )
 
 const (
-	// runningParses bounds the memory and the processors that parsing takes.
-	runningParses = 4
 	// foldTimeout is longer than a request's, because a fold that is interrupted has to start again.
 	foldTimeout = time.Minute
 	// leaderPatience is several round trips between regions.
@@ -54,7 +52,8 @@ type Registry struct {
 	// These are semaphores, for which a request can stop waiting.
 	folding chan struct{} // Its holder alone changes or replaces the state.
 	writing chan struct{} // It keeps this node's writers from spoiling each other's conditions.
-	parsing chan struct{}
+
+	parsing *parserTurns
 
 	conflicts *metrics.Counter
 }
@@ -62,7 +61,7 @@ type Registry struct {
 // New returns a registry, and registers its metrics.
 func New(config Config) *Registry {
 	r := &Registry{
-		config: config, folding: make(chan struct{}, 1), writing: make(chan struct{}, 1), parsing: make(chan struct{}, runningParses),
+		config: config, folding: make(chan struct{}, 1), writing: make(chan struct{}, 1), parsing: newParserTurns(),
 		conflicts: config.Metrics.Counter("stela_registry_conflicts_total", "Changes that the schema registry had to decide again, because another node had written first."),
 	}
 	r.state.Store(newState(record.TopicID{}))
@@ -87,7 +86,7 @@ func acquire(ctx context.Context, semaphore chan struct{}) error {
 		case <-ctx.Done():
 		}
 	}
-	return errorf(codeStorage, "the schema registry has not finished in time; try again")
+	return errTooSlow()
 }
 
 // fold returns the state with all records that this node has applied.
@@ -217,6 +216,7 @@ func (r *Registry) write(q *Request, used permission, decide func(*state) (decis
 		}
 		end := s.folded() // Other requests may advance s during the decision, and then the condition fails.
 		d, err := decide(s)
+		q.endParsing() // Others may parse while this request waits for the log.
 		if err == nil && len(d.records) > 0 {
 			err = r.checkOpen()
 		}

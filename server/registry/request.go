@@ -27,6 +27,9 @@ type Request struct {
 	Query    url.Values
 	Body     []byte
 	Caller   Caller
+	User     string // whose share of the turns at parsing the request takes
+
+	endTurn func() // nil unless the request has a turn at parsing
 }
 
 // flag also accepts "True", which Python and .NET send.

@@ -17,6 +17,7 @@ const (
 // A Route is an operation of the API. Its Path is relative to the constant Path, and has variables such as {subject+}.
 type Route struct {
 	Method, Path string
+	admit        func(*Request) error // The handler checks what depends on the body or on the stored schemas.
 	handle       func(*Registry, *Request) (any, error)
 }
 
@@ -28,37 +29,37 @@ func Routes() []Route {
 		return func(*Registry, *Request) (any, error) { return body, nil }
 	}
 	routes := []Route{
-		{"GET", id, (*Registry).getSchema},
-		{"GET", id + "/schema", asText((*Registry).getSchema)},
-		{"GET", id + "/subjects", (*Registry).listSubjectsOfID},
-		{"GET", id + "/versions", (*Registry).listVersionsOfID},
-		{"GET", guid, (*Registry).getSchema},
-		{"GET", guid + "/ids", (*Registry).listIDsOfGUID},
-		{"GET", "/schemas", (*Registry).listSchemas},
-		{"GET", "/schemas/types", fixed(formats)},
-		{"GET", "/subjects", (*Registry).listSubjects},
-		{"POST", subject, (*Registry).lookUp},
-		{"DELETE", subject, (*Registry).deleteSubject},
-		{"GET", subject + "/metadata", (*Registry).getByMetadata},
-		{"GET", subject + "/versions", (*Registry).listVersions},
-		{"POST", subject + "/versions", (*Registry).register},
-		{"GET", version, (*Registry).getVersion},
-		{"DELETE", version, (*Registry).deleteVersion},
-		{"GET", version + "/schema", asText((*Registry).getVersion)},
-		{"GET", version + "/referencedby", (*Registry).listReferrers},
-		{"POST", "/compatibility" + subject + "/versions", (*Registry).testCompatibility},
-		{"POST", "/compatibility" + version, (*Registry).testCompatibility},
-		{"GET", "/contexts", fixed([]string{"."})},
-		{"GET", "", fixed(struct{}{})},
+		{"GET", id, anyone, (*Registry).getSchema},
+		{"GET", id + "/schema", anyone, asText((*Registry).getSchema)},
+		{"GET", id + "/subjects", anyone, (*Registry).listSubjectsOfID},
+		{"GET", id + "/versions", anyone, (*Registry).listVersionsOfID},
+		{"GET", guid, anyone, (*Registry).getSchema},
+		{"GET", guid + "/ids", anyone, (*Registry).listIDsOfGUID},
+		{"GET", "/schemas", anyone, (*Registry).listSchemas},
+		{"GET", "/schemas/types", anyone, fixed(formats)},
+		{"GET", "/subjects", anyone, (*Registry).listSubjects},
+		{"POST", subject, readers, (*Registry).lookUp},
+		{"DELETE", subject, deleters, (*Registry).deleteSubject},
+		{"GET", subject + "/metadata", readers, (*Registry).getByMetadata},
+		{"GET", subject + "/versions", readers, (*Registry).listVersions},
+		{"POST", subject + "/versions", writers, (*Registry).register},
+		{"GET", version, readers, (*Registry).getVersion},
+		{"DELETE", version, deleters, (*Registry).deleteVersion},
+		{"GET", version + "/schema", readers, asText((*Registry).getVersion)},
+		{"GET", version + "/referencedby", readers, (*Registry).listReferrers},
+		{"POST", "/compatibility" + subject + "/versions", readers, (*Registry).testCompatibility},
+		{"POST", "/compatibility" + version, readers, (*Registry).testCompatibility},
+		{"GET", "/contexts", anyone, fixed([]string{"."})},
+		{"GET", "", anyone, fixed(struct{}{})},
 	}
 	for _, scope := range []string{"", "/{subject+}"} {
 		routes = append(routes,
-			Route{"GET", "/config" + scope, (*Registry).getConfig},
-			Route{"PUT", "/config" + scope, (*Registry).putConfig},
-			Route{"DELETE", "/config" + scope, (*Registry).deleteConfig},
-			Route{"GET", "/mode" + scope, (*Registry).getMode},
-			Route{"PUT", "/mode" + scope, (*Registry).putMode},
-			Route{"DELETE", "/mode" + scope, (*Registry).deleteMode},
+			Route{"GET", "/config" + scope, configReaders, (*Registry).getConfig},
+			Route{"PUT", "/config" + scope, configEditors, (*Registry).putConfig},
+			Route{"DELETE", "/config" + scope, configEditors, (*Registry).deleteConfig},
+			Route{"GET", "/mode" + scope, configReaders, (*Registry).getMode},
+			Route{"PUT", "/mode" + scope, configEditors, (*Registry).putMode},
+			Route{"DELETE", "/mode" + scope, configEditors, (*Registry).deleteMode},
 		)
 	}
 	return routes
@@ -78,12 +79,32 @@ func asText(handle func(*Registry, *Request) (any, error)) func(*Registry, *Requ
 	}
 }
 
+// Admit is the part of Serve that needs no body, so that a server need not read that of a denied request.
+func (r *Registry) Admit(route *Route, q *Request) error {
+	if err := r.config.Log.CheckOn(q.Context); err != nil {
+		return err
+	}
+	return q.reportDenial(route.admit(q))
+}
+
 // Serve returns the body of the response to a request. Its error is an *Error, or wraps access.ErrDenied.
 func (r *Registry) Serve(route *Route, q *Request) ([]byte, error) {
-	if err := r.config.Log.CheckOn(q.Context); err != nil {
+	if err := r.Admit(route, q); err != nil {
 		return nil, err
 	}
+	defer q.endParsing()
 	result, err := route.handle(r, q)
+	if err != nil {
+		return nil, q.reportDenial(err)
+	}
+	if plain, ok := result.(text); ok {
+		return []byte(plain), nil
+	}
+	return encodeJSON(result), nil
+}
+
+// reportDenial passes a lacking permission to the audit log, and returns the error for the caller.
+func (q *Request) reportDenial(err error) error {
 	if lacking, ok := errors.AsType[permission](err); ok {
 		_, hidden := errors.AsType[hiddenPermission](err)
 		switch err = q.Caller.Check(lacking.operation, lacking.resource); {
@@ -93,11 +114,5 @@ func (r *Registry) Serve(route *Route, q *Request) ([]byte, error) {
 			err = fmt.Errorf("%w: %w", lacking, access.ErrDenied)
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
-	if plain, ok := result.(text); ok {
-		return []byte(plain), nil
-	}
-	return encodeJSON(result), nil
+	return err
 }

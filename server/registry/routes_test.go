@@ -208,7 +208,7 @@ func TestModesAndImports(t *testing.T) {
 		step{"POST /subjects/t/versions", with(`"string"`, `"id":9`), code(codeOtherID)},
 		step{"POST /subjects/t/versions", with(`"int"`, `"id":9`), `{"id":9,`},
 		step{"DELETE /mode", "", "IMPORT"},
-		step{"POST /subjects/u/versions", with(`"string"`), `{"id":10,`},
+		step{"POST /subjects/u/versions", with(`"string"`), `{"id":1000010,`},
 	)
 }
 

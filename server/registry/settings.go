@@ -8,8 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-
-	"github.com/stela-db/stela/server/access"
 )
 
 const (
@@ -97,27 +95,12 @@ func scopeName(subject string) string {
 	return fmt.Sprintf("subject %.200q", subject)
 }
 
-// readSettings returns the current state, if the caller may read the settings that the path names.
-func (r *Registry) readSettings(q *Request) (*state, error) {
-	if q.subject() == "" || q.has(onSubject(access.DescribeConfigs, q.subject())) {
-		return r.current(q.Context)
-	}
-	return r.currentOfSubject(q)
-}
-
 // writeSettings is write for the settings that the path names.
 func (r *Registry) writeSettings(q *Request, decide func(*state) (decision, error)) (any, error) {
-	needed := administration
-	if q.subject() != "" {
-		needed = onSubject(access.AlterConfigs, q.subject())
-	}
-	if err := q.require(needed); err != nil {
-		return nil, err
-	}
 	if err := checkSubject(q.subject()); err != nil {
 		return nil, err
 	}
-	return r.write(q, needed, func(s *state) (decision, error) {
+	return r.write(q, q.onSettings(), func(s *state) (decision, error) {
 		d, err := decide(s)
 		if err == nil && q.subject() != "" {
 			d.details["subject"] = q.subject()
@@ -127,7 +110,7 @@ func (r *Registry) writeSettings(q *Request, decide func(*state) (decision, erro
 }
 
 func (r *Registry) getConfig(q *Request) (any, error) {
-	s, err := r.readSettings(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +163,7 @@ func (r *Registry) deleteConfig(q *Request) (any, error) {
 }
 
 func (r *Registry) getMode(q *Request) (any, error) {
-	s, err := r.readSettings(q)
+	s, err := r.current(q.Context)
 	if err != nil {
 		return nil, err
 	}

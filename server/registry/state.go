@@ -34,6 +34,7 @@ type state struct {
 	highestID int32
 	retired   map[int32]guid // the ids of permanently deleted schemas
 	history   history.ID     // the last one for which the ids have skipped ahead
+	issuer    string         // the ID of the topic whose registry has given out the highest id; empty for any other
 }
 
 func newState(topic record.TopicID) *state {

@@ -24,7 +24,8 @@ func TestRecordsAreConfluents(t *testing.T) {
 	for _, r := range log.records {
 		fmt.Fprintf(&got, "%s %s\n", r.Key, r.Value)
 	}
-	want := `{"keytype":"SCHEMA","subject":"a<b","version":1,"magic":1} {"subject":"a<b","version":1,"id":1,"schema":"\"int\"","deleted":false}
+	want := `{"keytype":"NOOP","subject":"stela:history","magic":0} {"issuer":"00000000000000000000000000000000"}
+{"keytype":"SCHEMA","subject":"a<b","version":1,"magic":1} {"subject":"a<b","version":1,"id":1,"schema":"\"int\"","deleted":false}
 {"keytype":"CONFIG","subject":null,"magic":0} {"compatibilityLevel":"FULL"}
 {"keytype":"MODE","subject":"t","magic":0} {"mode":"READONLY"}
 {"keytype":"DELETE_SUBJECT","subject":"a<b","magic":0} {"subject":"a<b","version":1}
@@ -76,7 +77,7 @@ func TestRecordsOfOtherRegistries(t *testing.T) {
 		step{"GET /subjects?deleted=true", "", `["kara","odd"]`},
 		step{"GET /schemas/guids/00010203-0405-0607-0809-0a0b0c0d0e0f", "", `"id":7,`},
 		step{"GET /config/kara", "", code(codeNoConfig)},
-		step{"POST /subjects/new/versions", with(`"string"`), `{"id":8,`},
+		step{"POST /subjects/new/versions", with(`"string"`), `{"id":1000008,`},
 	)
 }
 

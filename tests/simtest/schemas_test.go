@@ -34,8 +34,8 @@ var schemaMutants = []mutant{
 	},
 	{
 		name: "schemas: two restores skip equally far", file: "server/registry/ids.go",
-		from:   "return fixed + int64(id)/millisecondsPerID%varying",
-		to:     "return fixed",
+		from:   "return unknownIDs + int64(id)/millisecondsPerID%varying",
+		to:     "return unknownIDs",
 		faults: withSchemas, seeds: 2,
 	},
 }

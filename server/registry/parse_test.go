@@ -1,0 +1,81 @@
+package registry
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stela-db/stela/internal/schemas"
+	"github.com/stela-db/stela/internal/schemas/evolution"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+)
+
+// slowChecks is a registry whose parser takes a second. It counts the checks that hold a parsed candidate.
+type slowChecks struct {
+	*testNode
+
+	mu         sync.Mutex // guards the fields below
+	held, most int
+}
+
+func newSlowChecks(t *testing.T) *slowChecks {
+	c := &slowChecks{testNode: newNode(t, &memoryLog{})}
+	c.run(step{"POST /subjects/s/versions", with(`"int"`), ""})
+	c.registry.config.Parse = func(format string, sources []schemas.Source) (schemas.Schema, error) {
+		time.Sleep(time.Second)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if sources[0].Text == `"int"` {
+			c.held--
+		} else {
+			c.held++
+		}
+		c.most = max(c.most, c.held)
+		return evolution.Parse(format, sources)
+	}
+	return c
+}
+
+func (c *slowChecks) check(user string) {
+	routes := Routes()
+	i := slices.IndexFunc(routes, func(r Route) bool { return strings.HasPrefix(r.Path, "/compatibility") })
+	variables := url.Values{"subject": {"s"}}
+	q := &Request{Context: c.t.Context(), Variable: variables.Get, Body: []byte(with(`"long"`)), Caller: node{}, User: user}
+	if response, err := c.registry.Serve(&routes[i], q); err != nil || string(response) != `{"is_compatible":true}` {
+		c.t.Errorf("the check of %s: %s, %v", user, response, err)
+	}
+}
+
+func TestWaitingRequestsHoldNoParsedSchemas(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSlowChecks(t)
+		var clients sync.WaitGroup
+		for i := range 40 {
+			clients.Go(func() { c.check(fmt.Sprint("user-", i)) })
+		}
+		if clients.Wait(); c.most > runningParses {
+			t.Errorf("%d requests have held a parsed schema at once, want at most %d", c.most, runningParses)
+		}
+	})
+}
+
+func TestOneUserLeavesTurnsForOthers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSlowChecks(t)
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for range 40 {
+			clients.Go(func() { c.check("busy") })
+		}
+		synctest.Wait()
+		start := time.Now()
+		if c.check("other"); time.Since(start) != 2*time.Second {
+			t.Errorf("two parses of a second each have taken %v", time.Since(start))
+		}
+	})
+}
