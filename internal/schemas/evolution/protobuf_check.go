@@ -99,9 +99,7 @@ func (p *protobufCheck) compareMessages(reader, writer protoreflect.MessageDescr
 		}
 		if kept[oneof] = true; source != nil {
 			p.compareFields(field, source)
-		}
-		if source != nil && isRenumbered(field, source) {
-			p.reject("the writer has %s in field %d, and a name has moved to another number; keep the numbers, or mark a replaced field as deprecated", source.Name(), field.Number())
+			p.compareNames(field, source)
 		}
 		if source != nil && oneof != "" {
 			first[oneof], kept[oneofOf(source)] = cmp.Or(first[oneof], source), true
@@ -120,13 +118,19 @@ func (p *protobufCheck) compareMessages(reader, writer protoreflect.MessageDescr
 	}
 }
 
-// isRenumbered reports whether two fields with one number mean different things. A new name alone is harmless,
+// compareNames rejects two fields with one number that mean different things. A new name alone is harmless,
 // but not if the other side uses that name for another number. A deprecated field may give up its name.
-func isRenumbered(a, b protoreflect.FieldDescriptor) bool {
-	if a.Name() == b.Name() || a.IsExtension() || b.IsExtension() || isDeprecated(a) || isDeprecated(b) {
-		return false
+func (p *protobufCheck) compareNames(reader, writer protoreflect.FieldDescriptor) {
+	if reader.Name() == writer.Name() || reader.IsExtension() || writer.IsExtension() || isDeprecated(reader) || isDeprecated(writer) {
+		return
 	}
-	return a.ContainingMessage().Fields().ByName(b.Name()) != nil || b.ContainingMessage().Fields().ByName(a.Name()) != nil
+	for _, name := range []protoreflect.Name{writer.Name(), reader.Name()} {
+		read, written := reader.ContainingMessage().Fields().ByName(name), writer.ContainingMessage().Fields().ByName(name)
+		if read != nil && written != nil && !isDeprecated(read) && !isDeprecated(written) {
+			p.reject("%s is field %d for the reader, and field %d for the writer; keep its number, or mark the field that it replaces as deprecated", name, read.Number(), written.Number())
+			return
+		}
+	}
 }
 
 func isDeprecated(field protoreflect.FieldDescriptor) bool {

@@ -28,9 +28,10 @@ var protobufChanges = []change{
 	{"number", message("int32 a = 1;"), message("reserved 1; string a = 2;"), "", ""},
 	{
 		"renumbered", message("int32 price = 1; int32 qty = 2;"), message("int32 price = 1; int32 discount = 2; int32 qty = 3;"),
-		"M.discount: the writer has qty in field 2", "M.qty: the writer has discount in field 2",
+		"M.discount: qty is field 3 for the reader, and field 2 for the writer", "M.qty: qty is field 2 for the reader, and field 3 for the writer",
 	},
 	{"replaced", message("int32 a = 1;"), message("int32 old_a = 1 [deprecated = true]; string a = 2;"), "", ""},
+	{"name taken over", message("int32 a = 1 [deprecated = true]; int64 new_a = 2;"), message("reserved 1; int64 a = 2;"), "", ""},
 	{"wider", message("int32 a = 1;"), message("int64 a = 1;"), "", "M.a: the reader's int32 cannot read every value of the writer's int64 in field 1"},
 	{"encoding", message("int32 a = 1;"), message("sint32 a = 1;"), "M.a: the reader's sint32", "M.a: the reader's int32"},
 	{"bytes", message("string a = 1;"), message("bytes a = 1;"), "", "M.a: the reader's string"},
