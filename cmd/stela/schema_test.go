@@ -48,7 +48,7 @@ func TestSchemaCommands(t *testing.T) {
 	s.expect(0, "", "schema compatibility orders-value --reset", "FULL_TRANSITIVE global")
 	s.expect(0, "", "schema compatibility --global --reset", "BACKWARD global")
 	s.expect(2, "", "schema compatibility --set NONE", "--global")
-	s.expect(2, "", "schema compatibility FULL", "--set FULL")
+	s.expect(2, "", "schema compatibility full", "--set full")
 	s.expect(0, "", "schema compatibility order-value --set FULL", "FULL subject", "order-value has no versions")
 	s.expect(2, "", "schema compatibility orders-value --set sideways", "BACKWARD_TRANSITIVE")
 

@@ -69,7 +69,7 @@ func (r *Registry) parse(q *Request, s *state, c *content) (_ schemas.Schema, er
 		return nil, err
 	}
 	if q.endTurn == nil {
-		if q.endTurn, err = r.parsing.take(q.Context, q.User); err != nil {
+		if q.endTurn, err = r.parsing.take(q); err != nil {
 			return nil, err
 		}
 	}

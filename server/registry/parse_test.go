@@ -41,14 +41,18 @@ func newSlowChecks(t *testing.T) *slowChecks {
 	return c
 }
 
-func (c *slowChecks) check(user string) {
+func (c *slowChecks) post(user, prefix, subject, text, want string) {
 	routes := Routes()
-	i := slices.IndexFunc(routes, func(r Route) bool { return strings.HasPrefix(r.Path, "/compatibility") })
-	variables := url.Values{"subject": {"s"}}
-	q := &Request{Context: c.t.Context(), Variable: variables.Get, Body: []byte(with(`"long"`)), Caller: node{}, User: user}
-	if response, err := c.registry.Serve(&routes[i], q); err != nil || string(response) != `{"is_compatible":true}` {
-		c.t.Errorf("the check of %s: %s, %v", user, response, err)
+	i := slices.IndexFunc(routes, func(r Route) bool { return r.Method == "POST" && r.Path == prefix+"/subjects/{subject+}/versions" })
+	variables := url.Values{"subject": {subject}}
+	q := &Request{Context: c.t.Context(), Variable: variables.Get, Body: []byte(with(text)), Caller: node{}, User: user}
+	if response, err := c.registry.Serve(&routes[i], q); err != nil || !strings.Contains(string(response), want) {
+		c.t.Errorf("the request of %s: %s, %v", user, response, err)
 	}
+}
+
+func (c *slowChecks) check(user string) {
+	c.post(user, "/compatibility", "s", `"long"`, `{"is_compatible":true}`)
 }
 
 func TestWaitingRequestsHoldNoParsedSchemas(t *testing.T) {
@@ -76,6 +80,26 @@ func TestOneUserLeavesTurnsForOthers(t *testing.T) {
 		start := time.Now()
 		if c.check("other"); time.Since(start) != 2*time.Second {
 			t.Errorf("two parses of a second each have taken %v", time.Since(start))
+		}
+	})
+}
+
+// A writer that has to decide again keeps all other writers waiting, so it must not queue behind its user's checks.
+func TestWriterSkipsItsUsersQueue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSlowChecks(t)
+		var writers, checks sync.WaitGroup
+		defer checks.Wait()
+		start := time.Now()
+		for i := range 2 {
+			writers.Go(func() { c.post("busy", "", fmt.Sprint("t", i), avro(fmt.Sprint("f", i)), `"version":1`) })
+		}
+		synctest.Wait()
+		for range 40 {
+			checks.Go(func() { c.check("busy") })
+		}
+		if writers.Wait(); time.Since(start) > 2*time.Second {
+			t.Errorf("two decisions of a second each have taken %v", time.Since(start))
 		}
 	})
 }

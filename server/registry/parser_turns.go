@@ -1,9 +1,6 @@
 package registry
 
-import (
-	"context"
-	"hash/crc32"
-)
+import "hash/crc32"
 
 const (
 	// runningParses bounds the memory and the processors that parsing takes.
@@ -14,12 +11,13 @@ const (
 
 // parserTurns decides which requests may have parsed schemas, which are many times larger than their texts.
 type parserTurns struct {
-	all   chan struct{}
-	users [64]chan struct{} // Users whose names have the same hash share one.
+	all    chan struct{}
+	users  [64]chan struct{} // Users whose names have the same hash share one.
+	writer chan struct{}     // All writers wait for this one, so it does not queue behind its user's other requests.
 }
 
 func newParserTurns() *parserTurns {
-	t := &parserTurns{all: make(chan struct{}, runningParses)}
+	t := &parserTurns{all: make(chan struct{}, runningParses), writer: make(chan struct{}, 1)}
 	for i := range t.users {
 		t.users[i] = make(chan struct{}, parsesPerUser)
 	}
@@ -27,8 +25,11 @@ func newParserTurns() *parserTurns {
 }
 
 // take waits for a turn, and returns the function that ends it.
-func (t *parserTurns) take(ctx context.Context, user string) (end func(), _ error) {
-	own := t.users[crc32.ChecksumIEEE([]byte(user))%uint32(len(t.users))]
+func (t *parserTurns) take(q *Request) (end func(), _ error) {
+	ctx, own := q.Context, t.users[crc32.ChecksumIEEE([]byte(q.User))%uint32(len(t.users))]
+	if q.isWriter {
+		own = t.writer
+	}
 	if err := acquire(ctx, own); err != nil {
 		return nil, err
 	}

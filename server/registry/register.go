@@ -197,11 +197,10 @@ func (c *candidate) imported(q *Request, v *version, id int32) (*schema, error) 
 	if taken := find(c.state.versions(v.subject), v.number); taken != nil && taken.id != id {
 		return nil, errorf(codeForbidden, "%s already has id %d", taken, taken.id)
 	}
-	other := errorf(codeOtherID, "id %d names another schema, and ids are never used again", id)
 	holder := last(c.state.uses(id))
 	if holder == nil {
 		if c.state.wasOther(id, &c.content) {
-			return nil, other
+			return nil, errorf(codeOtherID, "id %d had another text, and ids are never used again; send exactly that text, including its white space", id)
 		}
 		return c.asSchema(id), nil
 	}
@@ -210,7 +209,7 @@ func (c *candidate) imported(q *Request, v *version, id int32) (*schema, error) 
 	case err != nil:
 		return nil, err
 	case same == nil:
-		return nil, other
+		return nil, errorf(codeOtherID, "id %d names another schema, and ids are never used again", id)
 	}
 	return same.schema, nil
 }

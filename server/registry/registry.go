@@ -203,9 +203,8 @@ type decision struct {
 // write appends the records on which decide has decided, unless the topic has got other records since. It
 // then calls decide again. The permission is the one under which the audit log records the change.
 func (r *Registry) write(q *Request, used permission, decide func(*state) (decision, error)) (any, error) {
-	hasTurn := false
 	defer func() {
-		if hasTurn {
+		if q.isWriter {
 			<-r.writing
 		}
 	}()
@@ -226,11 +225,11 @@ func (r *Registry) write(q *Request, used permission, decide func(*state) (decis
 		if err != nil || len(d.records) == 0 {
 			return d.result, err
 		}
-		if !hasTurn {
+		if !q.isWriter {
 			if err := acquire(q.Context, r.writing); err != nil {
 				return nil, err
 			}
-			if hasTurn = true; r.state.Load() != s || s.folded() != end || r.isBehind(end) {
+			if q.isWriter = true; r.state.Load() != s || s.folded() != end || r.isBehind(end) {
 				continue
 			}
 		}

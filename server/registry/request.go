@@ -29,7 +29,8 @@ type Request struct {
 	Caller   Caller
 	User     string // whose share of the turns at parsing the request takes
 
-	endTurn func() // nil unless the request has a turn at parsing
+	endTurn  func() // nil unless the request has a turn at parsing
+	isWriter bool   // The request holds Registry.writing.
 }
 
 // flag also accepts "True", which Python and .NET send.

@@ -54,16 +54,18 @@ With the suffix _TRANSITIVE, the first three check all versions.`,
 		if (len(args) == 1) == c.global {
 			return command.Usagef("give either a subject or --global")
 		}
-		if len(args) == 1 && slices.Contains(levels, args[0]) && !flags.Changed("set") && !c.reset {
+		if len(args) == 1 && slices.Contains(levels, levelOf(args[0])) && !flags.Changed("set") && !c.reset {
 			return command.Usagef("%s is a level; to set it, give --set %[1]s with a subject or --global", args[0])
 		}
-		level := strings.ToUpper(strings.ReplaceAll(c.set, "-", "_"))
+		level := levelOf(c.set)
 		if flags.Changed("set") && !slices.Contains(levels, level) {
 			return command.Usagef("--set is %q; use one of %s", c.set, strings.Join(levels, ", "))
 		}
 		return c.run(ctx, strings.Join(args, ""), level)
 	})
 }
+
+func levelOf(text string) string { return strings.ToUpper(strings.ReplaceAll(text, "-", "_")) }
 
 // run takes an empty subject for the global level, and an empty level to set none.
 func (c *compatibility) run(ctx context.Context, subject, level string) (err error) {
@@ -89,7 +91,7 @@ func (c *compatibility) run(ctx context.Context, subject, level string) (err err
 		return err
 	}
 	if !c.global {
-		c.noteIfNew(ctx, subject, "so check its name unless it is new")
+		c.noteIfNew(ctx, subject, "so check its spelling")
 	}
 	t := &command.Table{Header: []string{"COMPATIBILITY", "SOURCE"}}
 	t.Add(config.CompatibilityLevel, source)
