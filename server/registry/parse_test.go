@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -43,7 +44,9 @@ func newSlowChecks(t *testing.T) *slowChecks {
 
 func (c *slowChecks) post(user, prefix, subject, text, want string) {
 	routes := Routes()
-	i := slices.IndexFunc(routes, func(r Route) bool { return r.Method == "POST" && r.Path == prefix+"/subjects/{subject+}/versions" })
+	i := slices.IndexFunc(routes, func(r Route) bool {
+		return r.Method == http.MethodPost && r.Path == prefix+"/subjects/{subject+}/versions"
+	})
 	variables := url.Values{"subject": {subject}}
 	q := &Request{Context: c.t.Context(), Variable: variables.Get, Body: []byte(with(text)), Caller: node{}, User: user}
 	if response, err := c.registry.Serve(&routes[i], q); err != nil || !strings.Contains(string(response), want) {
