@@ -24,22 +24,25 @@ type slowChecks struct {
 	held, most int
 }
 
-func newSlowChecks(t *testing.T) *slowChecks {
-	c := &slowChecks{testNode: newNode(t, &memoryLog{})}
-	c.run(step{"POST /subjects/s/versions", with(`"int"`), ""})
-	c.registry.config.Parse = func(format string, sources []schemas.Source) (schemas.Schema, error) {
-		time.Sleep(time.Second)
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if sources[0].Text == `"int"` {
-			c.held--
-		} else {
-			c.held++
+// withSlowChecks runs a test in virtual time, so the parser's second takes none of the clock's.
+func withSlowChecks(t *testing.T, test func(*testing.T, *slowChecks)) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &slowChecks{testNode: newNode(t, &memoryLog{})}
+		c.run(step{"POST /subjects/s/versions", with(`"int"`), ""})
+		c.registry.config.Parse = func(format string, sources []schemas.Source) (schemas.Schema, error) {
+			time.Sleep(time.Second)
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			if sources[0].Text == `"int"` {
+				c.held--
+			} else {
+				c.held++
+			}
+			c.most = max(c.most, c.held)
+			return evolution.Parse(format, sources)
 		}
-		c.most = max(c.most, c.held)
-		return evolution.Parse(format, sources)
-	}
-	return c
+		test(t, c)
+	})
 }
 
 func (c *slowChecks) post(user, prefix, subject, text, want string) {
@@ -59,8 +62,7 @@ func (c *slowChecks) check(user string) {
 }
 
 func TestWaitingRequestsHoldNoParsedSchemas(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newSlowChecks(t)
+	withSlowChecks(t, func(t *testing.T, c *slowChecks) {
 		var clients sync.WaitGroup
 		for i := range 40 {
 			clients.Go(func() { c.check(fmt.Sprint("user-", i)) })
@@ -72,8 +74,7 @@ func TestWaitingRequestsHoldNoParsedSchemas(t *testing.T) {
 }
 
 func TestOneUserLeavesTurnsForOthers(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newSlowChecks(t)
+	withSlowChecks(t, func(t *testing.T, c *slowChecks) {
 		var clients sync.WaitGroup
 		defer clients.Wait()
 		for range 40 {
@@ -89,8 +90,7 @@ func TestOneUserLeavesTurnsForOthers(t *testing.T) {
 
 // A writer that has to decide again keeps all other writers waiting, so it must not queue behind its user's checks.
 func TestWriterSkipsItsUsersQueue(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newSlowChecks(t)
+	withSlowChecks(t, func(t *testing.T, c *slowChecks) {
 		var writers, checks sync.WaitGroup
 		defer checks.Wait()
 		start := time.Now()
