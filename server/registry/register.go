@@ -14,6 +14,7 @@ type submission struct {
 	content
 	ID      int32 `json:"id"`
 	Version int32 `json:"version"`
+	Deleted bool  `json:"deleted"` // only for an import
 }
 
 // submission returns the request's schema, if the caller may read what it refers to.
@@ -138,6 +139,7 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 		if body.Version > 0 {
 			v.number = body.Version
 		}
+		v.deleted = body.Deleted
 		v.schema, err = c.imported(q, v, body.ID)
 		records = s.noteImport(body.ID)
 	case body.ID > 0:

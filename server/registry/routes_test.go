@@ -212,6 +212,20 @@ func TestModesAndImports(t *testing.T) {
 	)
 }
 
+// A withdrawn version must not become the latest, which producers with use.latest.version would take.
+func TestImportKeepsAVersionDeleted(t *testing.T) {
+	deleted := with(avro("x", "y?"), `"id":8`, `"version":2`, `"deleted":true`)
+	newNode(t, &memoryLog{}).run(
+		step{"PUT /mode", `{"mode":"IMPORT"}`, ""},
+		step{"POST /subjects/s/versions", with(avro("x"), `"id":7`, `"version":1`, `"deleted":false`), `{"id":7,`},
+		step{"POST /subjects/s/versions", deleted, `{"id":8,`},
+		step{"POST /subjects/s/versions", deleted, `"version":2`},
+		step{"GET /subjects/s/versions/latest", "", `"version":1`},
+		step{"GET /subjects/s/versions?deletedOnly=true", "", "[2]"},
+		step{"GET /schemas/ids/8/schema", "", avro("x", "y?")},
+	)
+}
+
 func TestMetadataAndRulesPassToLaterVersions(t *testing.T) {
 	const rules = `"ruleSet":{"domainRules":[{"name":"hide","kind":"TRANSFORM","type":"ENCRYPT","disabled":false}]}`
 	newNode(t, &memoryLog{}).run(
