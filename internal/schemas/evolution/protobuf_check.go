@@ -119,15 +119,22 @@ func (p *protobufCheck) compareMessages(reader, writer protoreflect.MessageDescr
 }
 
 // compareNames rejects two fields with one number that mean different things. A new name alone is harmless,
-// but not if the other side uses that name for another number. A deprecated field may give up its name.
+// but not if the other side uses that name for another number. A deprecated field may give its name to a later one.
 func (p *protobufCheck) compareNames(reader, writer protoreflect.FieldDescriptor) {
 	if reader.Name() == writer.Name() || reader.IsExtension() || writer.IsExtension() || isDeprecated(reader) || isDeprecated(writer) {
 		return
 	}
 	for _, name := range []protoreflect.Name{writer.Name(), reader.Name()} {
 		read, written := reader.ContainingMessage().Fields().ByName(name), writer.ContainingMessage().Fields().ByName(name)
-		if read != nil && written != nil && !isDeprecated(read) && !isDeprecated(written) {
-			p.reject("%s is field %d for the reader, and field %d for the writer; keep its number, or mark the field that it replaces as deprecated", name, read.Number(), written.Number())
+		if read == nil || written == nil {
+			continue
+		}
+		earlier := read
+		if written.Number() < read.Number() {
+			earlier = written
+		}
+		if !isDeprecated(earlier) {
+			p.reject("%s is field %d for the reader, and field %d for the writer; keep its number, or mark field %d as deprecated if you are replacing it", name, read.Number(), written.Number(), earlier.Number())
 			return
 		}
 	}

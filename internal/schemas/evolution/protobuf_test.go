@@ -30,6 +30,10 @@ var protobufChanges = []change{
 		"renumbered", message("int32 price = 1; int32 qty = 2;"), message("int32 price = 1; int32 discount = 2; int32 qty = 3;"),
 		"M.discount: qty is field 3 for the reader, and field 2 for the writer", "M.qty: qty is field 2 for the reader, and field 3 for the writer",
 	},
+	{
+		"renumbered and deprecated", message("int32 qty = 1;"), message("int32 discount = 1; int32 qty = 2 [deprecated = true];"),
+		"M.discount: qty is field 2", "M.qty: qty is field 1",
+	},
 	{"replaced", message("int32 a = 1;"), message("int32 old_a = 1 [deprecated = true]; string a = 2;"), "", ""},
 	{"name taken over", message("int32 a = 1 [deprecated = true]; int64 new_a = 2;"), message("reserved 1; int64 a = 2;"), "", ""},
 	{"wider", message("int32 a = 1;"), message("int64 a = 1;"), "", "M.a: the reader's int32 cannot read every value of the writer's int64 in field 1"},
