@@ -97,7 +97,7 @@ func (r *Registry) register(q *Request) (any, error) {
 		c := r.candidate(q, s, body)
 		// Serializers register their schemas at every start, which must also work while nothing may change.
 		v, err := c.among(filter(live(s.versions(subject)), func(v *version) bool {
-			return c.fits(v) && (body.ID <= 0 || v.id == body.ID) && (body.Version <= 0 || v.number == body.Version)
+			return c.fits(v) && (body.ID <= 0 || v.id == body.ID && !body.Deleted) && (body.Version <= 0 || v.number == body.Version)
 		}))
 		var records []Record
 		if v == nil && err == nil {

@@ -219,9 +219,12 @@ func TestImportKeepsAVersionDeleted(t *testing.T) {
 		step{"PUT /mode", `{"mode":"IMPORT"}`, ""},
 		step{"POST /subjects/s/versions", with(avro("x"), `"id":7`, `"version":1`, `"deleted":false`), `{"id":7,`},
 		step{"POST /subjects/s/versions", deleted, `{"id":8,`},
+		// A second pass of an import finds that the old registry has deleted a version since the first.
+		step{"POST /subjects/s/versions", with(`"int"`, `"id":9`, `"version":3`), `{"id":9,`},
+		step{"POST /subjects/s/versions", with(`"int"`, `"id":9`, `"version":3`, `"deleted":true`), `{"id":9,`},
 		step{"POST /subjects/s/versions", deleted, `"version":2`},
 		step{"GET /subjects/s/versions/latest", "", `"version":1`},
-		step{"GET /subjects/s/versions?deletedOnly=true", "", "[2]"},
+		step{"GET /subjects/s/versions?deletedOnly=true", "", "[2,3]"},
 		step{"GET /schemas/ids/8/schema", "", avro("x", "y?")},
 	)
 }
