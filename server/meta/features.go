@@ -86,7 +86,7 @@ const (
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments
 // mention it where code exists only for the data or the nodes of those releases.
-const NewestLevel uint32 = 9
+const NewestLevel uint32 = 10
 
 // CheckLevel returns an error if this release does not know the feature level.
 func CheckLevel(level uint64) error {
