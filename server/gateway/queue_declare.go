@@ -97,6 +97,7 @@ func (s *Server) parseDeclaration(r *httpserver.Request, body *queueChange) (*qu
 		return nil, definite(err)
 	}
 	d := &queue.Declaration{Name: name, Before: s.config.Broker.View().Group(name), Topics: topics, Configs: configValues(body.Configs)}
+	d.NoteCopiesOfEvents(s.config.Broker.View())
 	if body.DeadLetters != nil {
 		target := strings.TrimSpace(*body.DeadLetters)
 		if target == "" {
@@ -152,10 +153,6 @@ func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) []st
 			continue
 		}
 		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.GuestWarnings(g, topic))
-		keepsCopies := d.Before.Options.CopyDeadLetters && g.Options.Copies(topic) && g.Options.DeadLetterTopic != ""
-		if keepsCopies && topic.Options.EventStore && !d.Before.Consumes(topic.ID) {
-			warnings = append(warnings, fmt.Sprintf("erasures in topic %s will not reach the copies in the queue's dead letters; set %s=false to make none", topic.Name, meta.KeyDeadLetterCopy))
-		}
 	}
 	return warnings
 }

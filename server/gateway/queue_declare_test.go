@@ -31,8 +31,6 @@ func TestDefaultsOfNewQueues(t *testing.T) {
 			n.says(test.warning, 201, "PUT", "/v1/queues/"+test.queue, test.body)
 			n.says(test.shows, 200, "GET", "/v1/queues/"+test.queue, "")
 		}
-		n.call(201, "PUT", "/v1/queues/copying", `{"topics":["jobs"],"deadLetters":"dlq.copying"}`)
-		n.says("erasures in topic people", 200, "PUT", "/v1/queues/copying", `{"topics":["people"]}`)
 
 		for _, wrong := range []string{`"deadLetters":""`, `"deadLetters":"q"`, `"configs":{"share.x":1}`, `"deadLetters":"dlq.q","configs":{"errors.deadletterqueue.topic.name":null}`} {
 			n.call(400, "PUT", queuePath, `{"topics":["jobs"],`+wrong+`}`)

@@ -22,7 +22,8 @@ type GroupOptions struct {
 	Delays, KeyOrder             bool
 	EventTypes                   string // separated by commas; see Delivers
 	HoldsRetention               bool
-	SparesErasable               bool   // see Copies
+	SparesCompacted              bool   // see Copies
+	CopiesEvents                 bool   // see Copies
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
 	// Sponsor is the client that set the last two configs. The nodes store dead letters only while it
@@ -41,10 +42,13 @@ func (o *GroupOptions) Delivers(eventType []byte) bool {
 	return o.EventTypes == "" || len(eventType) == 0 || string(eventType) == "stela.stream.truncated"
 }
 
-// Copies reports whether the dead letters of a topic's records have copies of them.
+// Copies reports whether the dead letters of a topic's records have copies of them. Copies of events outlive
+// an erasure, so a queue has to ask for them.
 func (o *GroupOptions) Copies(t *Topic) bool {
-	erasable := t.Options.EventStore || t.Options.Compact
-	return o.CopyDeadLetters && (!erasable || !o.SparesErasable)
+	if t.Options.EventStore {
+		return o.CopyDeadLetters && o.CopiesEvents
+	}
+	return o.CopyDeadLetters && (!t.Options.Compact || !o.SparesCompacted)
 }
 
 // checkEventTypes rejects what looks like a pattern or another separator, with which all events would be skipped.
@@ -86,7 +90,7 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 		Backoff: milliseconds(value(KeyBackoff)), MaxBackoff: milliseconds(value(KeyMaxBackoff)),
 		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(KeyDelays), KeyOrder: isOn(KeyKeyOrder),
 		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy), HoldsRetention: isOn(KeyHoldRetention),
-		SparesErasable: !isOn(KeyCopyErasable),
+		CopiesEvents: isOn(KeyCopyErasable), SparesCompacted: strings.EqualFold(value(KeyCopyErasable), "false"),
 	}
 }
 
@@ -118,7 +122,7 @@ func (o *GroupOptions) overridden(name string) string {
 	switch {
 	case name == KeyMaxBackoff && o.Backoff == 0:
 		return NoEffectPrefix + "while " + KeyBackoff + " is 0."
-	case name == KeyCopyErasable && !o.SparesErasable && !o.CopyDeadLetters:
+	case name == KeyCopyErasable && o.CopiesEvents && !o.CopyDeadLetters:
 		return NoEffectPrefix + "without " + KeyDeadLetterCopy + "."
 	case name == KeyDeadLetterCopy && o.DeadLetterTopic == "":
 		return NoEffectPrefix + "without " + KeyDeadLetterTopic + "."

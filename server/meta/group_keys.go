@@ -59,8 +59,8 @@ func GroupKeys() []ConfigKey {
 			Documentation: "How long the coordinator waits for a heartbeat before removing a member of a consumer group. Members that use the classic protocol choose that themselves.",
 		},
 		{
-			Name: KeyCopyErasable, Type: TypeBoolean, Default: "true",
-			Documentation: "With false, the letters of event stores and compacted topics have no copies, which would outlive an erasure or a tombstone.",
+			Name: KeyCopyErasable, Type: TypeBoolean,
+			Documentation: "Whether the letters of event stores and compacted topics have copies too, which outlive an erasure or a tombstone. Without a value, only those of compacted topics do.",
 		},
 		{
 			Name: KeyDeadLetterCopy, Type: TypeBoolean, Default: "false",
