@@ -89,7 +89,10 @@ func upgradeBankAndRollBack(t *testing.T, release string) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b := newBank(t, 3)
-	current := buildReleasedBank(t)
+	current := b.branches[0].config.Path
+	if release != testprogram.PreviousRelease {
+		current = buildReleasedBank(t)
+	}
 	deploy := func(program string) {
 		for n, p := range slices.Backward(b.branches) {
 			if p.process != nil {

@@ -22,27 +22,17 @@ import (
 
 const module = "github.com/stela-db/stela/"
 
-// apiReleases are the releases whose programs must still compile.
-var apiReleases = []string{"d7b586f", "30eb2e6", "272d959", "a22db31", "0cf3816c", oldRelease}
-
-// variadicSince30eb2e6 matches the uses of two functions as values with the type that they had in
-// d7b586f. No function can have the types of both releases, but the calls of both still compile.
-var variadicSince30eb2e6 = regexp.MustCompile(`dial services_web\.Dial\) \S+ = services_(web|framework)\.NewClient }$`)
-
 // TestAPI type-checks a program against this tree that uses every constant, variable, function,
-// type, field and method of the earlier releases with the type that it had. Unlike a list of names,
+// type, field and method of the previous release with the type that it had. Unlike a list of names,
 // it also notices a changed signature, a renamed embedded type and a new method in an interface.
+// Each line ends with a comment that has the name that it uses, in the form of TestNames.
 func TestAPI(t *testing.T) {
 	const listed = "testdata/api.txt"
 	if *remake {
 		p := program{imports: map[string]bool{}, uses: map[string]bool{}}
-		for _, release := range apiReleases {
-			packages := loadPackages(t, testprogram.Tree(t, release))
-			for _, path := range userPackages(t) {
-				if pkg := packages[module+path]; pkg != nil { // Earlier releases lack some packages.
-					p.usePackage(pkg)
-				}
-			}
+		packages := loadPackages(t, testprogram.Tree(t, oldRelease))
+		for _, path := range userPackages(t) {
+			p.usePackage(packages[module+path])
 		}
 		writeLines(t, listed, slices.Concat([]string{"package user"}, slices.Sorted(maps.Keys(p.imports)), slices.Sorted(maps.Keys(p.uses))))
 		return
@@ -50,10 +40,13 @@ func TestAPI(t *testing.T) {
 	lines, files := readLines(t, listed), token.NewFileSet()
 	file, err := parser.ParseFile(files, listed, nil, parser.SkipObjectResolution)
 	must(t, listed, err)
+	broken := map[string]string{}
 	config := types.Config{Importer: loadPackages(t, "../.."), Error: func(err error) {
-		t.Errorf("a program of an earlier release no longer compiles: %v\n\t%s", err, lines[files.Position(err.(types.Error).Pos).Line-1]) //nolint:errorlint // documented to have this type
+		_, name, _ := strings.Cut(lines[files.Position(err.(types.Error).Pos).Line-1], " // ") //nolint:errorlint // documented to have this type
+		broken[name] = err.Error()
 	}}
-	_, _ = config.Check("user", files, []*ast.File{file}, nil) // config.Error has reported the errors
+	_, _ = config.Check("user", files, []*ast.File{file}, nil) // config.Error has collected the errors.
+	requireUpgradeSteps(t, broken)
 }
 
 // packageSet has type-checked packages by import path.
@@ -112,8 +105,14 @@ var notInName = regexp.MustCompile(`\W`)
 // qualify imports a package under a name that is unique across releases.
 func (p program) qualify(pkg *types.Package) string {
 	name := notInName.ReplaceAllString(strings.TrimPrefix(pkg.Path(), module), "_")
-	p.imports[fmt.Sprintf("import %s %q", name, pkg.Path())] = true
+	p.imports[fmt.Sprintf("import %s %q // package %s", name, pkg.Path(), strings.TrimPrefix(pkg.Path(), module))] = true
 	return name
+}
+
+// use adds a line that uses an object, or one of its members.
+func (p program) use(object types.Object, member, format string, args ...any) {
+	name := strings.TrimPrefix(object.Pkg().Path(), module) + "." + object.Name()
+	p.uses[fmt.Sprintf(format, args...)+" // go "+strings.TrimSuffix(name+"."+member, ".")] = true
 }
 
 func (p program) text(t types.Type) string { return types.TypeString(t, p.qualify) }
@@ -143,24 +142,20 @@ func (p program) usePackage(pkg *types.Package) {
 			if strings.HasPrefix(kind, "untyped ") {
 				kind = ""
 			}
-			p.uses[fmt.Sprintf("const _ %s = %s", kind, qualified)] = true
+			p.use(object, "", "const _ %s = %s", kind, qualified)
 		case *types.Var:
-			p.uses[fmt.Sprintf("var _ *%s = &%s", p.text(object.Type()), qualified)] = true
+			p.use(object, "", "var _ *%s = &%s", p.text(object.Type()), qualified)
 		case *types.Func:
 			s := object.Signature()
 			if isSealed(s.TypeParams()) {
-				p.useInstances(pkg, qualified, s)
+				p.useInstances(object, qualified)
 				continue
 			}
 			parameters, arguments := p.generic(s.TypeParams())
 			plain := types.NewSignatureType(nil, nil, nil, s.Params(), s.Results(), s.Variadic())
-			use := fmt.Sprintf("func _%s() { var _ %s = %s%s }", parameters, p.text(plain), qualified, arguments)
-			if variadicSince30eb2e6.MatchString(use) {
-				use = fmt.Sprintf(`var _ %s = %s("", nil)`, p.text(s.Results().At(0).Type()), qualified)
-			}
-			p.uses[use] = true
+			p.use(object, "", "func _%s() { var _ %s = %s%s }", parameters, p.text(plain), qualified, arguments)
 		case *types.TypeName:
-			p.useType(qualified, object.Type())
+			p.useType(object, qualified)
 		}
 	}
 }
@@ -176,51 +171,53 @@ func isSealed(list *types.TypeParamList) bool {
 }
 
 // useInstances uses a generic function with each type of its package that satisfies the constraint.
-func (p program) useInstances(pkg *types.Package, function string, s *types.Signature) {
+func (p program) useInstances(function *types.Func, qualified string) {
+	pkg, s := function.Pkg(), function.Signature()
 	for _, name := range pkg.Scope().Names() {
 		argument, ok := pkg.Scope().Lookup(name).(*types.TypeName)
 		if !ok || !argument.Exported() {
 			continue
 		}
 		if instance, err := types.Instantiate(nil, s, []types.Type{argument.Type()}, true); err == nil {
-			p.uses[fmt.Sprintf("var _ %s = %s[%s]", p.text(instance), function, p.text(argument.Type()))] = true
+			p.use(function, "", "var _ %s = %s[%s]", p.text(instance), qualified, p.text(argument.Type()))
 		}
 	}
 }
 
-func (p program) useType(name string, t types.Type) {
+func (p program) useType(object *types.TypeName, name string) {
+	t := object.Type()
 	var parameters, arguments string
 	if named, ok := t.(*types.Named); ok {
 		parameters, arguments = p.generic(named.TypeParams())
 	}
 	name += arguments
-	use := func(format string, args ...any) {
-		p.uses[fmt.Sprintf("func _%s(x %s) { %s }", parameters, name, fmt.Sprintf(format, args...))] = true
+	use := func(member, format string, args ...any) {
+		p.use(object, member, "func _%s(x %s) { %s }", parameters, name, fmt.Sprintf(format, args...))
 	}
 	if constraint, ok := t.Underlying().(*types.Interface); ok && !constraint.IsMethodSet() {
 		// A constraint has no values. It must still admit all types that it did.
-		p.uses[fmt.Sprintf("type admits_%[1]s[T %[2]s] struct{}; func _[T %[3]s](admits_%[1]s[T]) {}", strings.ReplaceAll(name, ".", "_"), name, p.text(constraint))] = true
+		p.use(object, "", "type admits_%[1]s[T %[2]s] struct{}; func _[T %[3]s](admits_%[1]s[T]) {}", strings.ReplaceAll(name, ".", "_"), name, p.text(constraint))
 		return
 	}
 	if types.Comparable(t) {
-		use("_ = x == x")
+		use("", "_ = x == x")
 	}
 	switch u := t.Underlying().(type) {
 	case *types.Struct:
-		use("_ = %s{}", name)
+		use("", "_ = %s{}", name)
 		for field := range u.Fields() {
 			if field.Exported() {
-				use("_ = %s{%s: x.%[2]s}", name, field.Name())
+				use(field.Name(), "_ = %s{%s: x.%[2]s}", name, field.Name())
 			}
 		}
 		for _, field := range selectableFields(t, u) {
-			use("var _ *%s = &x.%s", p.text(field.Type()), field.Name())
+			use(field.Name(), "var _ *%s = &x.%s", p.text(field.Type()), field.Name())
 		}
 	case *types.Interface:
 		// A user's type that implemented the interface still does, and callers keep its methods.
-		use("var old %s = x; x = old", p.text(u))
+		use("", "var old %s = x; x = old", p.text(u))
 	default:
-		use("_ = (*%s)(&x)", p.text(u))
+		use("", "_ = (*%s)(&x)", p.text(u))
 	}
 	values := types.NewMethodSet(t)
 	for method := range types.NewMethodSet(types.NewPointer(t)).Methods() {
@@ -229,7 +226,7 @@ func (p program) useType(name string, t types.Type) {
 			receiver = name + "(x)" // not addressable, so the method must stay one of the value
 		}
 		if m.Exported() {
-			use("var _ %s = %s.%s", p.text(method.Type()), receiver, m.Name())
+			use(m.Name(), "var _ %s = %s.%s", p.text(method.Type()), receiver, m.Name())
 		}
 	}
 }

@@ -39,6 +39,7 @@ func (n *nodes) ask(ctx context.Context, method, path, body string) (string, err
 		return "", err
 	}
 	request.Close = true
+	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return "", err

@@ -117,6 +117,8 @@ func (n *nodes) fill() {
 	n.fillStreams(ctx)
 	n.fillClosedTopic(ctx)
 	n.fillGatheredTopic(ctx)
+	n.leaveJobs()
+	n.fillSchemas()
 }
 
 func (n *nodes) fillGroups(ctx context.Context, admin *kadm.Client) {
@@ -282,6 +284,9 @@ func (n *nodes) describe() []string {
 		if conflict, ok := errors.AsType[*client.ConflictError](err); !ok || conflict.Actual != int64(count-1) {
 			t.Errorf("stream %q: an append that expects version %d: %v", key, count, err)
 		}
+	}
+	if topics.Has("jobs") { // The data of releases before 0.7.0 has neither a queue nor schemas.
+		lines = slices.Concat(lines, n.describeJobs(), n.describeSchemas())
 	}
 	slices.Sort(lines)
 	return lines

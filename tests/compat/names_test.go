@@ -20,26 +20,22 @@ import (
 	"github.com/stela-db/stela/server/registry"
 )
 
-// TestNames checks that every name that users may have in their programs, scripts, dashboards and configurations still
-// works. A renamed one stays as a deprecated alias.
+// TestNames checks the names of the previous release that users may have in their programs, scripts, dashboards and
+// configurations. Each must still work, or have an upgrade step.
 func TestNames(t *testing.T) {
 	const listed = "testdata/names.txt"
 	got := namesOf(t, "../..", built)
 	if *remake {
-		known := []string{}
-		if _, err := os.Stat(listed); err == nil {
-			known = readLines(t, listed)
-		}
-		all := append(known, got...)
-		slices.Sort(all)
-		writeLines(t, listed, slices.Compact(all))
+		writeLines(t, listed, got)
 		return
 	}
+	removed := map[string]string{}
 	for _, name := range readLines(t, listed) {
-		if _, found := slices.BinarySearch(got, name); !found && !acceptsFlag(built, name) {
-			t.Errorf("%s: removed, but users may depend on it: keep it as a deprecated alias", name)
+		if _, found := slices.BinarySearch(got, name); !found {
+			removed[name] = "it is gone"
 		}
 	}
+	requireUpgradeSteps(t, removed)
 }
 
 // namesOf returns all names in a source tree and the programs that were built from it, sorted.
@@ -65,6 +61,8 @@ func namesOf(t *testing.T, tree, programs string) []string {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
 	}
 	names = append(names, routes(t, filepath.Join(tree, "server/gateway/openapi.yaml"))...)
+	names = append(names, clientNames(t, "python", filepath.Join(tree, "client/python/test/api.txt"), `^([\w.]+)$`)...)
+	names = append(names, clientNames(t, "java", filepath.Join(tree, "client/java/src/test/api.txt"), `([\w.]+)(?:\(.*)?$`)...)
 	for _, route := range registry.Routes() {
 		names = append(names, "route "+strings.ToLower(route.Method)+" "+registry.Path+strings.ReplaceAll(route.Path, "+}", "}"))
 	}
@@ -209,16 +207,16 @@ func scriptOptions(t *testing.T, stela string) (names []string) {
 	return names
 }
 
-// acceptsFlag reports whether name is a flag that its program accepts without listing it in the help, as deprecated ones.
-func acceptsFlag(programs, name string) bool {
-	command, flag, isFlag := strings.Cut(strings.TrimPrefix(name, "flag "), " --")
-	if !isFlag {
-		return false
+// clientNames returns the names in the list that a client's own tests keep equal to its API.
+func clientNames(t *testing.T, language, list, pattern string) (names []string) {
+	t.Helper()
+	name := regexp.MustCompile(pattern)
+	for _, line := range readLines(t, list) {
+		if found := name.FindStringSubmatch(line); found != nil {
+			names = append(names, language+" "+found[1])
+		}
 	}
-	words := strings.Fields(command)
-	cmd := exec.Command(filepath.Join(programs, words[0]), append(words[1:], "--"+flag+"=1", "--help")...)
-	cmd.Env = process.Environment()
-	return cmd.Run() == nil
+	return names
 }
 
 // literals returns all matches of a pattern in the sources below a directory, except tests.

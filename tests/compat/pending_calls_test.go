@@ -19,48 +19,57 @@ import (
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
-// withPendingCalls are the releases whose service states with pending calls and timers are in testdata.
-var withPendingCalls = []string{"7eb40cdb"}
+// withPendingCalls are the releases whose service states with pending calls and timers are in testdata,
+// by the form in which the service declares them.
+var withPendingCalls = map[string][]string{"conditions": {"7eb40cdb", "f516eed6"}, "explicit": {"f516eed6"}}
 
 // TestOldPendingCalls opens the state of a service that has finished one call and one timer, and that was
 // stopped with another of each pending. Only the pending ones may run, and the call must keep its key.
 func TestOldPendingCalls(t *testing.T) {
-	if *remake {
-		remakePendingCalls(t)
-		return
-	}
-	program := buildService(t, "parcels", ".")
-	for _, release := range withPendingCalls {
-		for _, disk := range []string{"kept", "empty"} {
-			t.Run(release+"/"+disk, func(t *testing.T) {
-				n := newNodes(t, 1)
-				unpack(t, "testdata/"+release+"-pending.tar.gz", n.Dir)
-				p := n.newParcels()
-				if disk == "empty" {
-					must(t, "empty the disk", os.RemoveAll(p.data))
-				}
-				before := readLines(t, p.attempts)
-				must(t, "forget the attempts", os.Remove(p.attempts))
-				n.startAll(built)
-				p.start(program, "up")
-				p.await("/parcels/pending", finishedParcel)
-				p.await("/parcels/finished", finishedParcel)
-				if got, want := slices.Compact(readLines(t, p.attempts)), before[len(before)-1:]; !slices.Equal(got, want) {
-					t.Errorf("the carrier has got %q, want %q", got, want)
-				}
-				if said := p.output.String(); strings.Contains(said, "folded again") {
-					t.Errorf("the service has given up its state: %s", said)
-				}
-			})
+	for form, releases := range withPendingCalls {
+		if *remake {
+			remakePendingCalls(t, form)
+			continue
 		}
+		program := buildService(t, "parcels", ".", form+".go")
+		for _, release := range releases {
+			for _, disk := range []string{"kept", "empty"} {
+				t.Run(release+"/"+form+"/"+disk, func(t *testing.T) { finishPendingCalls(t, program, pendingArchive(release, form), disk) })
+			}
+		}
+	}
+}
+
+func pendingArchive(release, form string) string {
+	return "testdata/" + release + "-pending-" + form + ".tar.gz"
+}
+
+func finishPendingCalls(t *testing.T, program, archive, disk string) {
+	n := newNodes(t, 1)
+	unpack(t, archive, n.Dir)
+	p := n.newParcels()
+	if disk == "empty" {
+		must(t, "empty the disk", os.RemoveAll(p.data))
+	}
+	before := readLines(t, p.attempts)
+	must(t, "forget the attempts", os.Remove(p.attempts))
+	n.startAll(built)
+	p.start(program, "up")
+	p.await("/parcels/pending", finishedParcel)
+	p.await("/parcels/finished", finishedParcel)
+	if got, want := slices.Compact(readLines(t, p.attempts)), before[len(before)-1:]; !slices.Equal(got, want) {
+		t.Errorf("the carrier has got %q, want %q", got, want)
+	}
+	if said := p.output.String(); strings.Contains(said, "folded again") {
+		t.Errorf("the service has given up its state: %s", said)
 	}
 }
 
 // finishedParcel is in the state of a parcel whose call and timer have each run once.
 const finishedParcel = `"Booked":1,"Reminded":1,"Announced":true,"Expired":false`
 
-func remakePendingCalls(t *testing.T) {
-	program, n := buildService(t, "parcels", testprogram.Tree(t, oldRelease)), newNodes(t, 1)
+func remakePendingCalls(t *testing.T, form string) {
+	program, n := buildService(t, "parcels", testprogram.Tree(t, oldRelease), form+".go"), newNodes(t, 1)
 	n.startAll(testprogram.Previous(t))
 	p := n.newParcels()
 	p.start(program, "up")
@@ -79,7 +88,7 @@ func remakePendingCalls(t *testing.T) {
 	p.await("/parcels/pending", `"Booked":0,"Reminded":0`)
 	testcluster.Stop(t, p.process)
 	n.StopAll()
-	pack(t, n.Dir, "testdata/"+oldRelease+"-pending.tar.gz")
+	pack(t, n.Dir, pendingArchive(oldRelease, form))
 }
 
 // parcels is an instance of the service in testdata/parcels. Its files lie beside the node's.

@@ -101,16 +101,16 @@ func (s *shopProcess) flags() []string {
 	}
 }
 
-func (s *shopProcess) start(programs string) {
+func (s *shopProcess) start(programs string, flags ...string) {
 	s.t.Helper()
-	s.launch(programs)
+	s.launch(programs, flags...)
 	s.awaitReady()
 }
 
-func (s *shopProcess) launch(programs string) {
+func (s *shopProcess) launch(programs string, flags ...string) {
 	s.t.Helper()
 	s.program = filepath.Join(programs, "shop")
-	s.process, s.output = testcluster.Run(s.t, process.Config{Path: s.program, Args: slices.Concat([]string{"up"}, testshop.Catalogue(), s.flags())})
+	s.process, s.output = testcluster.Run(s.t, process.Config{Path: s.program, Args: slices.Concat([]string{"up"}, testshop.Catalogue(), s.flags(), flags)})
 }
 
 func (s *shopProcess) awaitReady() {

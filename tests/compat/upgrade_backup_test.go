@@ -11,10 +11,15 @@ import (
 // run runs a command of the stela in a directory.
 func (n *nodes) run(programs string, args ...string) {
 	n.t.Helper()
-	cmd := exec.CommandContext(n.t.Context(), filepath.Join(programs, "stela"), args...)
+	runProgram(n.t, filepath.Join(programs, "stela"), args...)
+}
+
+func runProgram(t *testing.T, program string, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, args...)
 	cmd.Env = process.Environment()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		n.t.Fatalf("stela %v: %v\n%s", args, err, out)
+		t.Fatalf("%s %v: %v\n%s", filepath.Base(program), args, err, out)
 	}
 }
 

@@ -66,7 +66,7 @@ func (n *nodes) work(topic string) func() int {
 func (n *nodes) leaveJobs() func(*nodes) {
 	t, ctx := n.t, n.t.Context()
 	t.Helper()
-	must(t, "create", n.client().CreateTopics(ctx, client.Topic{Name: "jobs", Partitions: 1}))
+	must(t, "create", n.client().CreateTopics(ctx, client.Topic{Name: "jobs", Partitions: 1, Configs: map[string]string{"retention.ms": "-1"}}))
 	queue := n.client().Queue("left")
 	_, err := queue.Declare(ctx, client.QueueConfig{Topics: []string{"jobs"}, DeadLetters: "dlq.left"})
 	must(t, "declare a queue", err)
@@ -100,4 +100,23 @@ func (n *nodes) leaveJobs() func(*nodes) {
 	}
 	check(n)
 	return check
+}
+
+// describeJobs returns the counts and the settings of the queue of leaveJobs. A stored queue keeps its
+// isolation level, whatever later releases choose for new queues.
+func (n *nodes) describeJobs() []string {
+	n.t.Helper()
+	var s client.QueueStatus
+	queue := n.client().Queue("left")
+	n.Eventually("the queue's status", func(ctx context.Context) (err error) {
+		s, err = queue.Describe(ctx)
+		return err
+	})
+	lines := []string{fmt.Sprintf("queue left on %v: %d accepted, %d failed, %d waiting, %d in %s", s.Topics, s.Accepted, s.Failed, s.Backlog, s.DeadLetters, s.DeadLetterTopic)}
+	for _, setting := range s.Configs {
+		if !setting.Default || setting.Name == "share.isolation.level" {
+			lines = append(lines, "queue left has "+setting.Name+"="+setting.Value)
+		}
+	}
+	return lines
 }

@@ -20,7 +20,8 @@ import (
 
 // TestRollingUpgrade upgrades a cluster node by node under load, and downgrades the second node once in between. No
 // acknowledged record is lost and no client gets an error. New features are enabled only after the last node is
-// upgraded. A queue, a tier and a continuous backup run throughout, and the backups of the old release restore.
+// upgraded. A queue, a tier and a continuous backup run throughout, each restart meets an unfinished erasure, and the
+// backups of the old release restore.
 func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
@@ -39,8 +40,13 @@ func TestRollingUpgrade(t *testing.T) {
 	checkJobs := n.leaveJobs()
 	single := t.TempDir()
 	n.run(old, "backup", "create", single, "--http", n.HTTP(1))
+	n.deleteTopicWithSecret()
+	var erased []*client.Stream
+	l.whileDown = func() { erased = append(erased, n.beginErasure(fmt.Sprint("leaver-", len(erased)))) }
 	l.upgrade(old, oldLevel, func() { checkJobs(n) })
+	l.whileDown = func() {}
 	checkJobs(n)
+	n.finishErasures(erased)
 	l.finish(person, worked)
 
 	n.StopAll()
@@ -73,6 +79,7 @@ func (l *load) replace(node int, programs string) {
 	l.goOn()
 	l.nodes.Stop(node)
 	l.goOn()
+	l.whileDown()
 	l.nodes.startAll(programs)
 	l.goOn()
 }
@@ -122,6 +129,8 @@ type load struct {
 	written atomic.Int64 // acknowledged records
 	booked  atomic.Int64 // acknowledged events
 
+	whileDown func() // is called while replace has stopped a node
+
 	mu   sync.Mutex // guards seen
 	seen map[string]bool
 	sent int // number of records sent; for check
@@ -139,7 +148,7 @@ func (n *nodes) load() *load {
 	_, err = admin.CreateTopic(t.Context(), 3, -1, map[string]*string{"eventstore.enable": new("true")}, "ledger")
 	must(t, "create", err)
 	ctx, cancel := context.WithCancel(t.Context())
-	l := &load{nodes: n, done: cancel, seen: map[string]bool{}}
+	l := &load{nodes: n, done: cancel, seen: map[string]bool{}, whileDown: func() {}}
 	producer, err := kgo.NewClient(kgo.SeedBrokers(n.Brokers()...), kgo.DefaultProduceTopic("load"))
 	must(t, "producer", err)
 	l.writers.Go(func() { l.produce(ctx, producer) }) // ends with ctx

@@ -1,0 +1,67 @@
+package compat
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"strings"
+
+	"github.com/stela-db/stela/server/registry"
+)
+
+// fillSchemas turns the registry on and leaves schemas of each type, a reference, a level and a deleted version.
+func (n *nodes) fillSchemas() {
+	n.t.Helper()
+	n.runHere(filepath.Dir(n.Program), "cluster", "config", "set", "schema.registry.enable=true")
+	const id = `{"name":"id","type":"long"}`
+	record := func(name, fields string) string {
+		return fmt.Sprintf(`"schema":%q`, `{"type":"record","name":"`+name+`","fields":[`+fields+`]}`)
+	}
+	for _, step := range [][3]string{
+		{http.MethodPost, "/subjects/order-value/versions", record("Order", id)},
+		{http.MethodPost, "/subjects/order-value/versions", record("Order", id+`,{"name":"note","type":"string","default":""}`)},
+		{http.MethodPost, "/subjects/order-value/versions", record("Order", id+`,{"name":"rush","type":"boolean","default":false}`)},
+		{http.MethodDelete, "/subjects/order-value/versions/2", ""},
+		{http.MethodPut, "/config/order-value", `"compatibility":"FULL_TRANSITIVE"`},
+		{http.MethodPost, "/subjects/invoice-value/versions", record("Invoice", `{"name":"order","type":"Order"}`) + `,"references":[{"name":"Order","subject":"order-value","version":1}]`},
+		{http.MethodPost, "/subjects/parcel-value/versions", `"schemaType":"PROTOBUF","schema":"syntax = \"proto3\"; message Parcel { int32 grams = 1; }"`},
+		{http.MethodPost, "/subjects/mail-value/versions", `"schemaType":"JSON","schema":"{\"type\":\"string\"}"`},
+	} {
+		n.askRegistry(step[0], step[1], "{"+step[2]+"}")
+	}
+}
+
+// describeSchemas returns what the registry serves of fillSchemas.
+func (n *nodes) describeSchemas() []string {
+	n.t.Helper()
+	lines := []string{
+		"schema versions " + n.askRegistry(http.MethodGet, "/subjects/order-value/versions", ""),
+		"schema level " + n.askRegistry(http.MethodGet, "/config/order-value", ""),
+	}
+	var schemas []struct {
+		Subject, Schema string
+		Version, ID     int
+		References      json.RawMessage
+	}
+	must(n.t, "list the schemas", json.Unmarshal([]byte(n.askRegistry(http.MethodGet, "/schemas?deleted=true", "")), &schemas))
+	for _, s := range schemas {
+		lines = append(lines, fmt.Sprintf("schema %d is version %d of %s: %q %s", s.ID, s.Version, s.Subject, s.Schema, s.References))
+	}
+	return lines
+}
+
+// askRegistry repeats a request until it succeeds, and returns the body of the response.
+func (n *nodes) askRegistry(method, path, body string) (response string) {
+	n.t.Helper()
+	n.Eventually(method+" "+path, func(ctx context.Context) error {
+		got, err := n.ask(ctx, method, registry.Path+path, body)
+		var ok bool
+		if response, ok = strings.CutPrefix(got, "200 OK "); err == nil && !ok {
+			err = fmt.Errorf("got %s", got)
+		}
+		return err
+	})
+	return strings.TrimSpace(response)
+}

@@ -1,0 +1,19 @@
+package main
+
+import (
+	"time"
+
+	"github.com/stela-db/stela/services/framework"
+)
+
+func declare(c *framework.Entity[parcel]) {
+	booking := framework.NewCall(c, "book", book, func(d *framework.Decider, _ parcel, _ int, e booked) error { return d.Append(e) })
+	remind := framework.NewTimer(c, "remind", func(d *framework.Decider, _ parcel, e reminded) error { return d.Append(e) })
+	expire := framework.NewTimer(c, "expire", func(d *framework.Decider, _ parcel, e expired) error { return d.Append(e) })
+	framework.Command(c, "announce", func(d *framework.Decider, _ parcel, e announced) error {
+		booking.Start(d, e.Weight)
+		remind.Start(d, e.RemindAt, reminded{})
+		expire.Start(d, d.Now().Add(100*365*24*time.Hour), expired{})
+		return d.Append(e)
+	})
+}
