@@ -168,7 +168,7 @@ func (q *Queue) Reset(ctx context.Context, topic, from string) error {
 	return q.call(ctx, "reset", http.MethodPost, "/reset", map[string]string{"topic": topic, "from": from}, nil)
 }
 
-// Delete deletes the queue with its configs. Its topics stay.
+// Delete deletes the queue with its configs. Its topics stay. If it is declared again, it continues where it was.
 func (q *Queue) Delete(ctx context.Context) error {
 	return q.call(ctx, "delete", http.MethodDelete, "", nil, nil)
 }

@@ -41,10 +41,12 @@ func TestCommandsNameTheMessagesThatTheyDiscard(t *testing.T) {
 		{line: "topic alter mail -c retention.ms=3600000", want: `changed\nwarning: [^\n]* queue q;[^\n]*\n$`},
 		{line: "queue reset q --to end", want: `queue q has dropped up to 3 `},
 		{line: "queue reset q --to start", want: `earliest\n$`},
-		{line: "queue delete held", want: `queue held has dropped up to 4 [^\n]*\n$`},
+		{line: "queue delete held", want: `queue held leaves up to 4 [^\n]*\n$`},
 		{line: "queue create done -t mail"},
 		{line: "queue receive done -n 4"},
-		{line: "queue delete done", want: `creates queue done again repeats the accepted messages.*--from end`},
+		{line: "queue delete done", want: `deleted\n$`},
+		{line: "queue create done -t mail --from start", want: `continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'`},
+		{line: "queue delete done", want: `deleted\n$`},
 		{line: "topic delete dlq.q mail", want: `dead letters of queue q.*queue q loses up to 4 `},
 	}...)
 }

@@ -153,6 +153,9 @@ func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) []st
 			continue
 		}
 		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.GuestWarnings(g, topic))
+		if former := d.Before.FormerSubscription(topic.ID); former != nil && !former.Redrive {
+			warnings = append(warnings, fmt.Sprintf("in topic %s, the queue continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'", topic.Name))
+		}
 	}
 	return warnings
 }

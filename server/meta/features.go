@@ -82,6 +82,10 @@ const (
 	Kafka42Versions Feature = 9
 	// SchemaRegistry allows the built-in schema registry. Earlier releases would let others write to its topic.
 	SchemaRegistry Feature = 9
+	// KeptPositions lets a deleted queue keep its positions, so that it continues when it is declared again.
+	KeptPositions Feature = 10
+	// KeptErasures lets a deleted topic keep the list of its erased streams, for a later restore of the topic.
+	KeptErasures Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -17,6 +17,7 @@ import (
 
 const (
 	maxGroups          = 10_000 // that have configs or are queues
+	maxDeletedQueues   = 1000   // that keep their positions
 	maxGroupNameBytes  = 255
 	maxQueuePartitions = 1_000_000 // of all queues together
 )
@@ -29,6 +30,8 @@ type Group struct {
 	Options       GroupOptions
 	IsQueue       bool
 	Subscriptions []Subscription // sorted by topic; they may include deleted topics
+
+	former []Subscription // of a deleted queue, in the order of deletion; Subscriptions has none of their topics
 }
 
 // A Subscription is a topic of a queue.
@@ -41,6 +44,8 @@ type Subscription struct {
 
 	epoch  uint64  // of the partitions after starts
 	starts []Start // by partition
+
+	deleted uint64 // the version of the metadata that deleted its queue; 0 unless it is in Group.former
 }
 
 // The roles of a subscription, as they are stored.
@@ -48,6 +53,8 @@ const (
 	roleConsumer = 0
 	roleRedrive  = 1
 	roleGuest    = 2 // from GuestQueues on
+
+	roleFormer = 0x80 // is added to the others, from KeptPositions on
 )
 
 func (s *Subscription) role() byte {
@@ -110,10 +117,15 @@ func (v *View) Group(name string) *Group {
 }
 
 // Groups yields the groups that have configs or are queues, sorted by name.
-func (v *View) Groups() iter.Seq[*Group] {
+func (v *View) Groups() iter.Seq[*Group] { return v.listGroups(false) }
+
+// GroupsWithDeleted is Groups with the deleted queues that have kept their positions.
+func (v *View) GroupsWithDeleted() iter.Seq[*Group] { return v.listGroups(true) }
+
+func (v *View) listGroups(withDeleted bool) iter.Seq[*Group] {
 	return func(yield func(*Group) bool) {
 		for _, g := range v.groups.all() {
-			if !yield(g) {
+			if (withDeleted || !g.isRemnant()) && !yield(g) {
 				return
 			}
 		}
@@ -137,7 +149,7 @@ type AlterQueue struct {
 	Name   string
 	Start  []QueueStart
 	Remove []record.TopicID
-	// Delete removes all topics, after which the group is no queue. Kafka keeps its configs.
+	// Delete removes all topics, after which the group is no queue but keeps its positions. Kafka keeps its configs.
 	Delete, DeleteConfigs bool
 }
 
@@ -148,6 +160,7 @@ type QueueStart struct {
 	Redrive bool
 	Guest   bool            // of a new subscription; it is ignored before GuestQueues
 	Adopt   bool            // an existing subscription ceases to be a guest's
+	Resume  bool            // a new subscription continues that of a deleted queue, if there is one
 	Offsets []record.Offset // of a new subscription, by partition
 	Reset   map[int32]record.Offset
 }
@@ -178,9 +191,15 @@ func (m *StateMachine) alterQueue(r *AlterQueue) ([][]byte, Response, error) {
 	if r.DeleteConfigs {
 		g.Configs, g.Options.Sponsor = nil, access.Client{}
 	}
-	g.Subscriptions = slices.DeleteFunc(slices.Clone(g.Subscriptions), func(s Subscription) bool {
-		return r.Delete || m.view.TopicByID(s.Topic) == nil || slices.Contains(r.Remove, s.Topic)
-	})
+	isGone := func(s Subscription) bool {
+		return m.view.TopicByID(s.Topic) == nil || slices.Contains(r.Remove, s.Topic)
+	}
+	g.Subscriptions, g.former = slices.DeleteFunc(slices.Clone(g.Subscriptions), isGone), slices.DeleteFunc(slices.Clone(g.former), isGone)
+	var forgotten [][]byte
+	if r.Delete {
+		m.view.keepPositions(&g)
+		g.Subscriptions, forgotten = nil, m.view.forgetOldest(&g)
+	}
 	for i := range r.Start {
 		if err := m.view.subscribe(&g, &r.Start[i]); err != nil {
 			return nil, nil, err
@@ -190,7 +209,7 @@ func (m *StateMachine) alterQueue(r *AlterQueue) ([][]byte, Response, error) {
 	if entry == nil {
 		return nil, nil, err
 	}
-	return [][]byte{entry}, nil, nil
+	return append(forgotten, entry), nil, nil
 }
 
 func (v *View) subscribe(g *Group, start *QueueStart) error {
@@ -200,9 +219,12 @@ func (v *View) subscribe(g *Group, start *QueueStart) error {
 	}
 	i, found := g.find(t.ID)
 	if !found {
-		g.Subscriptions = slices.Insert(g.Subscriptions, i, Subscription{
-			Topic: t.ID, Redrive: start.Redrive, Guest: start.Guest && v.Supports(GuestQueues), epoch: epoch,
-		})
+		var added Subscription
+		if added, found = g.takeFormer(start); !found {
+			added = Subscription{Topic: t.ID, Redrive: start.Redrive, epoch: epoch}
+		}
+		added.Guest = start.Guest && v.Supports(GuestQueues)
+		g.Subscriptions = slices.Insert(g.Subscriptions, i, added)
 	}
 	s := &g.Subscriptions[i]
 	s.Guest = s.Guest && !start.Adopt
@@ -231,7 +253,7 @@ func (m *StateMachine) groupRecord(g *Group) ([]byte, error) {
 	if bytes.Equal(value, appendGroup(nil, old)) {
 		return nil, nil
 	}
-	if old.Name == "" && m.view.groups.count >= maxGroups {
+	if old.isRemnant() && !g.isRemnant() && m.view.groups.count >= maxGroups && len(slices.Collect(m.view.Groups())) >= maxGroups {
 		return nil, fmt.Errorf("%d groups are queues or have configs; delete some: %w", maxGroups, ErrPolicyViolation)
 	}
 	if growth := g.partitionCount() - old.partitionCount(); growth > 0 && m.view.queuePartitions+growth > maxQueuePartitions {
@@ -240,21 +262,27 @@ func (m *StateMachine) groupRecord(g *Group) ([]byte, error) {
 	return append(rows.AppendString([]byte{recordGroup}, g.Name), value...), nil
 }
 
-func (g *Group) partitionCount() (count int) {
-	for i := range g.Subscriptions {
-		count += len(g.Subscriptions[i].starts)
+func (g *Group) partitionCount() int { return countPartitions(g.Subscriptions) }
+
+func countPartitions(subscriptions []Subscription) (count int) {
+	for i := range subscriptions {
+		count += len(subscriptions[i].starts)
 	}
 	return count
 }
 
 // appendGroup appends the configs and whether the group is a queue, then for each subscription its
-// topic, its role, its epoch and the epoch and offset of each start. The principal
-// and host of the sponsor follow if there is one.
+// topic, its role, the version of its deletion if it is a former one, its epoch and the epoch and offset
+// of each start. The principal and host of the sponsor follow if there is one.
 func appendGroup(dst []byte, g *Group) []byte {
 	dst = rows.AppendBool(appendConfigs(dst, g.Configs), g.IsQueue)
-	dst = binary.AppendUvarint(dst, uint64(len(g.Subscriptions)))
-	for _, s := range g.Subscriptions {
-		dst = append(append(dst, s.Topic[:]...), s.role())
+	dst = binary.AppendUvarint(dst, uint64(len(g.Subscriptions)+len(g.former)))
+	for _, s := range g.Positions() {
+		if dst = append(dst, s.Topic[:]...); s.deleted == 0 {
+			dst = append(dst, s.role())
+		} else {
+			dst = binary.AppendUvarint(append(dst, s.role()|roleFormer), s.deleted)
+		}
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, s.epoch), uint64(len(s.starts)))
 		for _, start := range s.starts {
 			dst = binary.AppendUvarint(binary.AppendUvarint(dst, start.Epoch), uint64(start.Offset))
@@ -270,12 +298,16 @@ func (d *decoder) group(name string) *Group {
 	g := &Group{Name: name, Configs: d.configs(), IsQueue: d.Byte() != 0}
 	for range d.Count(len(record.TopicID{})) {
 		topic, role := d.array(), d.Byte()
-		s := Subscription{Topic: topic, Redrive: role == roleRedrive, Guest: role == roleGuest, epoch: d.Uint()}
+		s, list := Subscription{Topic: topic}, &g.Subscriptions
+		if role&roleFormer != 0 {
+			role, s.deleted, list = role-roleFormer, max(d.Uint(), 1), &g.former
+		}
+		s.Redrive, s.Guest, s.epoch = role == roleRedrive, role == roleGuest, d.Uint()
 		s.starts = make([]Start, d.Count(2))
 		for i := range s.starts {
 			s.starts[i] = Start{d.Uint(), record.Offset(d.Number(math.MaxInt64))}
 		}
-		g.Subscriptions = append(g.Subscriptions, s)
+		*list = append(*list, s)
 	}
 	if d.Err() == nil && len(d.Remaining()) > 0 {
 		g.Options.Sponsor = access.Client{Principal: access.Principal(d.String()), Host: d.String()}
@@ -304,7 +336,7 @@ func (v *View) setGroup(g *Group) {
 	g.Options = v.groupOptions(g.Configs)
 	g.Options.Sponsor = sponsor
 	v.queuePartitions += g.partitionCount() - old.partitionCount()
-	if v.groups = v.groups.put(g.Name, g); !g.IsQueue && len(g.Configs) == 0 {
+	if v.groups = v.groups.put(g.Name, g); g.isRemnant() && len(g.former) == 0 {
 		v.groups = v.groups.remove(g.Name)
 	}
 	for _, s := range slices.Concat(old.Subscriptions, g.Subscriptions) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -63,13 +64,42 @@ func TestQueueStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	same(t, m.View(), imported.View())
-	if diff := cmp.Diff(m.View().Group("q"), imported.View().Group("q"), cmp.AllowUnexported(Subscription{})); diff != "" {
+	if diff := cmp.Diff(m.View().Group("q"), imported.View().Group("q"), cmp.AllowUnexported(Group{}, Subscription{})); diff != "" {
 		t.Error(diff)
 	}
 
 	do(t, m, &AlterQueue{Name: "q", Delete: true})
 	if g := m.View().Group("q"); g.IsQueue || !g.Options.Delays || m.View().TopicByID(id).Options.Delays || m.View().queuePartitions != 0 {
 		t.Errorf("the deleted queue is %+v", g)
+	}
+	before := imported.View().Group("q").Subscription(id).Start(1)
+	if err := errors.Join(m.Export(&exported), imported.Import(&exported)); err != nil {
+		t.Fatal(err)
+	}
+	m = imported
+	if do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Resume: true}}}); start(1) != before {
+		t.Errorf("declared again, the queue starts at %v, and not at %v", start(1), before)
+	}
+	do(t, m, &AlterQueue{Name: "q", Delete: true})
+	if do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id}}}); start(1).Epoch <= before.Epoch || m.View().Group("q").FormerSubscription(id) != nil {
+		t.Errorf("a share consumer starts at %v", start(1))
+	}
+}
+
+func TestOldestDeletedQueuesAreForgotten(t *testing.T) {
+	m := newMachine(t, nil)
+	raiseLevel(t, m)
+	mustCreate(t, m, CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: -1})
+	id := m.View().TopicByName("t").ID
+	for i := maxDeletedQueues + 1; i > 0; i-- {
+		do(t, m, &AlterQueue{Name: strconv.Itoa(i), Start: []QueueStart{{Topic: id}}})
+		do(t, m, &AlterQueue{Name: strconv.Itoa(i), Delete: true})
+	}
+	if v := m.View(); v.groups.count != maxDeletedQueues || v.Group(strconv.Itoa(maxDeletedQueues+1)).FormerSubscription(id) != nil {
+		t.Errorf("%d deleted queues are kept, or the oldest is", v.groups.count)
+	}
+	for g := range m.View().Groups() {
+		t.Fatalf("the deleted queue %s is listed", g.Name)
 	}
 }
 

@@ -31,11 +31,11 @@ type active struct {
 	state     *delivery.State // nil until it is loaded
 	retired   bool            // it has left its leadership
 	partition *broker.Partition
-	options   *meta.GroupOptions
-	end       record.Offset // of the partition, when the turn began
-	last      *commit       // nil before the first
-	timerAt   int64         // the uptime that the timer is set to; 0 if it is not
-	pending   int           // its part of leadership.pending
+	options   *meta.GroupOptions // nil if the last turn has found no subscription
+	end       record.Offset      // of the partition, when the turn began
+	last      *commit            // nil before the first
+	timerAt   int64              // the uptime that the timer is set to; 0 if it is not
+	pending   int                // its part of leadership.pending
 
 	recordBytes int    // a recent average, to size reads
 	burying     bool   // a goroutine stores its dead letters
@@ -152,12 +152,23 @@ func subscriptionOf(view *meta.View, id delivery.ID) (meta.Start, *meta.GroupOpt
 	}
 }
 
+// isKept reports whether a state belongs to a deleted queue that may be declared again.
+func isKept(view *meta.View, id delivery.ID, epoch uint64) bool {
+	topic, number := view.Partition(id.Partition)
+	if topic == nil {
+		return false
+	}
+	former := view.Group(id.Group).FormerSubscription(topic.ID)
+	return former != nil && former.Start(number).Epoch == epoch
+}
+
 // advance brings a state up to date. It reads the metadata and the partition's end during the turn,
 // so that neither ever goes back for this state.
 func (s *Service) advance(a *active) (err error) {
 	a.state.Extended = a.leadership.shard.Supports(meta.QueueOutcomes)
 	var start meta.Start
-	if start, a.options = subscriptionOf(s.broker.View(), a.id); start.Epoch != a.state.Epoch() {
+	view := s.broker.View()
+	if start, a.options = subscriptionOf(view, a.id); start.Epoch != a.state.Epoch() && !isKept(view, a.id, a.state.Epoch()) {
 		a.state.Reset(start)
 	}
 	if start.Epoch == 0 {
@@ -190,6 +201,9 @@ func (s *Service) flush(a *active) {
 	if pending := a.state.Pending(); pending != a.pending {
 		l.pending.Add(int64(pending - a.pending))
 		a.pending = pending
+	}
+	if a.options == nil { // The locks and dead records of a deleted queue wait until it returns.
+		return
 	}
 	now := time.Since(s.started).Milliseconds()
 	if expiry := a.state.NextExpiry(); expiry != 0 && (a.timerAt <= now || expiry < a.timerAt) {

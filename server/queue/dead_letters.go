@@ -99,7 +99,7 @@ func (s *Service) nextBurial(a *active, stored burial, problem string) (next bur
 func (s *Service) stopBurying(a *active) bool {
 	a.turn <- struct{}{}
 	defer a.yield()
-	a.burying, a.problem = a.state.HasDead(), ""
+	a.burying, a.problem = a.options != nil && a.state.HasDead(), ""
 	return !a.burying
 }
 

@@ -71,8 +71,13 @@ func (s *Service) CheckName(ctx context.Context, name string) error {
 	return err
 }
 
-// Subscribe creates a queue if necessary, and adds the topics that it does not consume yet.
+// Subscribe creates a queue if necessary, and adds the topics that it does not consume yet. Where a deleted
+// queue of that name has left a position, the queue continues there, and from does not apply.
 func (s *Service) Subscribe(ctx context.Context, by Caller, name string, topics []*meta.Topic, from meta.Reset) error {
+	return s.subscribe(ctx, by, name, topics, from, true)
+}
+
+func (s *Service) subscribe(ctx context.Context, by Caller, name string, topics []*meta.Topic, from meta.Reset, resume bool) error {
 	if err := s.CheckName(ctx, name); err != nil {
 		return err
 	}
@@ -88,7 +93,12 @@ func (s *Service) Subscribe(ctx context.Context, by Caller, name string, topics 
 		if err != nil {
 			return err
 		}
-		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Guest: !s.mayRestrict(by, topic), Offsets: offsets})
+		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Guest: !s.mayRestrict(by, topic), Resume: resume, Offsets: offsets})
+	}
+	if letters := s.broker.View().TopicByName(g.Options.DeadLetterTopic); letters != nil && len(change.Start) > 0 {
+		if former := g.FormerSubscription(letters.ID); former != nil && former.Redrive { // The redriven letters must not count again.
+			change.Start = append(change.Start, meta.QueueStart{Topic: letters.ID, Redrive: true})
+		}
 	}
 	if g.IsQueue && len(change.Start) == 0 {
 		return nil
@@ -146,7 +156,7 @@ func (s *Service) Unsubscribe(ctx context.Context, name string, topics []record.
 	return s.shrink(ctx, &meta.AlterQueue{Name: name, Remove: topics})
 }
 
-// Delete deletes a queue without members. The records of its topics stay.
+// Delete deletes a queue without members. The records of its topics stay, and so do its positions.
 func (s *Service) Delete(ctx context.Context, name string, withConfigs bool) error {
 	return s.shrink(ctx, &meta.AlterQueue{Name: name, Delete: true, DeleteConfigs: withConfigs})
 }

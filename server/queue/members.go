@@ -148,7 +148,7 @@ func (s *Service) Heartbeat(ctx context.Context, by Caller, name string, beat *M
 			topics = append(topics, topic)
 		}
 	}
-	err = s.Subscribe(ctx, by, name, topics, options.Reset)
+	err = s.subscribe(ctx, by, name, topics, options.Reset, false) // In Kafka, a group that was deleted starts anew.
 	l.members.lock()
 	defer l.members.mu.Unlock()
 	if err != nil {

@@ -36,7 +36,8 @@ func (s *Service) runSweeps() {
 }
 
 // sweep does the work of a shard that no request causes: it resumes the dead letters of an earlier
-// leader, and removes the states of queues that were reset or deleted, and of deleted topics.
+// leader, removes the states of queues that were reset or forgotten and of deleted topics, and unloads those of
+// deleted queues.
 func (s *Service) sweep(shard broker.CoordinatorShard) error {
 	l, err := s.current(shard)
 	if err != nil {
@@ -61,7 +62,7 @@ func (s *Service) sweep(shard broker.CoordinatorShard) error {
 		return start.Epoch != 0
 	})
 	for _, state := range states {
-		if start, _ := subscriptionOf(view, state.ID); state.Epoch != start.Epoch || state.HasDead {
+		if start, _ := subscriptionOf(view, state.ID); (state.Epoch != start.Epoch || state.HasDead) && !isKept(view, state.ID, state.Epoch) {
 			due = append(due, state.ID)
 		}
 	}
@@ -83,7 +84,7 @@ func (s *Service) sweep(shard broker.CoordinatorShard) error {
 	return nil
 }
 
-// retire frees a state whose rows were deleted by a commit, unless it has been used since. Its
+// retire frees a state that has no subscription after a commit, unless it has been used since. Its
 // successor will load the rows, so none of its commands may be under way.
 func (s *Service) retire(l *leadership, id delivery.ID, last *commit) error {
 	a, err := s.take(l, id)
@@ -91,7 +92,8 @@ func (s *Service) retire(l *leadership, id delivery.ID, last *commit) error {
 		return err
 	}
 	defer a.yield()
-	if a.retired = a.last == last && a.state.Epoch() == 0; a.retired {
+	if a.retired = a.last == last && a.options == nil; a.retired {
+		l.pending.Add(int64(-a.pending))
 		a.timer.Stop()
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -21,12 +21,12 @@ func (r *repair) reconcileQueues(batch *index.Batch, shard record.Shard) error {
 	for _, state := range stored {
 		starts[state.ID] = meta.Start{} // Its rows are deleted unless the metadata knows it.
 	}
-	for g := range r.view.Groups() {
-		for i := range g.Subscriptions {
-			topic := r.view.TopicByID(g.Subscriptions[i].Topic)
+	for g := range r.view.GroupsWithDeleted() {
+		for _, s := range g.Positions() {
+			topic := r.view.TopicByID(s.Topic)
 			for number := 0; topic != nil && number < len(topic.Partitions); number++ {
 				if p := topic.Partitions[number]; p.Shard == shard {
-					starts[delivery.ID{Partition: p.Partition, Group: g.Name}] = g.Subscriptions[i].Start(int32(number))
+					starts[delivery.ID{Partition: p.Partition, Group: g.Name}] = s.Start(int32(number))
 				}
 			}
 		}

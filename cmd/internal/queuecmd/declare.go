@@ -27,7 +27,8 @@ func newQueueCreate(g *cli.Globals) *cobra.Command {
 		Use:   "create QUEUE --topic TOPIC",
 		Short: "Create a queue on existing topics",
 		Long: `Create a queue on existing topics. It starts with the records that they have,
-unless --from or the config share.auto.offset.reset says otherwise.
+unless --from or the config share.auto.offset.reset says otherwise. A queue that
+was deleted continues where it was.
 
 A message is given up when a worker rejects it, or after --max-deliveries.
 It then goes to the topic dlq.QUEUE, unless --dead-letters names another. To drop

@@ -15,11 +15,11 @@ func newQueueDelete(g *cli.Globals) *cobra.Command {
 	return c.complete(g.AddYes(&cobra.Command{
 		Use:   "delete QUEUE...",
 		Short: "Delete queues without members, but not their topics",
-		Long: `Delete queues without members, with their configs and what they know about
-deliveries. Their topics and dead letters stay.
+		Long: `Delete queues without members, with their configs. Their topics and dead letters
+stay, but retention no longer waits for their unsettled messages.
 
-A worker that starts later creates its queue again, and gets all records of the
-topic, including the accepted ones. To empty a queue, use 'stela queue reset --to end'.`,
+A queue that is created again, as a worker does when it starts, continues where
+it was. To empty a queue or to start over, use 'stela queue reset'.`,
 		Example: "  stela queue delete mailer",
 		Args:    cobra.MinimumNArgs(1),
 	}), func(ctx context.Context, names []string) error {
@@ -32,19 +32,12 @@ topic, including the accepted ones. To empty a queue, use 'stela queue reset --t
 			err := c.call(ctx, c.cl.Queue(name).Delete)
 			if err == nil {
 				deleted = append(deleted, name)
-				c.warnAboutDropped(name, before.Backlog)
-				c.warnAboutRepeats(name, before.Accepted)
+				if before.Backlog > 0 {
+					fmt.Fprintln(c.Err, cli.NoteLine("queue %s leaves up to %d unsettled messages; if it is created again, it gets those that its topics still have", command.Escape(name), before.Backlog))
+				}
 			}
 			return err
 		})
 		return c.printQueues("deleted", failed, deleted...)
 	})
-}
-
-// warnAboutRepeats is for users of brokers that delete the messages with their queue.
-func (c *queueCommand) warnAboutRepeats(name string, accepted int64) {
-	if accepted > 0 {
-		fmt.Fprintf(c.Err, "stela: warning: a worker that creates queue %s again repeats the accepted messages that its topics still have; "+
-			"to skip them, first run 'stela queue create' with --from end\n", command.Escape(name))
-	}
 }

@@ -118,7 +118,7 @@ function outcomesOf({ accepted, retried, failed, cancelled, removed }) {
 function deleteQueue({ name, backlog }) {
   openDialog({
     title: `Delete ${name}`,
-    content: h('p', {}, `This deletes the queue with its configs and its backlog of ${plural(backlog, 'message')}. Its topics and dead letters stay.`),
+    content: h('p', {}, `This deletes the queue with its configs, and abandons its backlog of ${plural(backlog, 'message')}. Its topics and dead letters stay. If a worker declares it again, it continues where it was.`),
     confirm: name,
     action: 'Delete queue',
     async submit() {

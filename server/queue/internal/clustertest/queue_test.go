@@ -125,10 +125,11 @@ func TestResetAndDelete(t *testing.T) {
 		if _, err := f.queue.Receive(f.t.Context(), topic, 1, 0); !client.IsUnknownQueue(err) {
 			t.Errorf("receive from a deleted queue: %v", err)
 		}
-		for _, pause := range []time.Duration{0, 3 * time.Second} { // The second time, the old rows have been swept.
+		for _, pause := range []time.Duration{0, 3 * time.Second} { // The second time, the old state has been swept.
 			time.Sleep(pause)
 			_, err := f.queue.Declare(f.t.Context(), client.QueueConfig{Topics: []string{topic}})
 			f.check(err)
+			f.check(f.queue.Reset(f.t.Context(), topic, "earliest"))
 			f.acknowledge(client.Outcomes{Accept: f.expect("a", "b")[:1]})
 			f.check(f.queue.Delete(f.t.Context()))
 		}
