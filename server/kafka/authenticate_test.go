@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -166,12 +167,52 @@ func TestSessionEnds(t *testing.T) {
 
 	c = dial()
 	c.login(issue("admin", time.Minute))
+	if out := c.login("no token"); out.SessionLifetimeMillis != 0 {
+		t.Errorf("the challenge for a rejected token has a lifetime: %+v", out)
+	}
+
+	c = dial()
+	c.login(issue("admin", time.Minute))
 	if out := c.login(issue("alice", time.Minute)); out.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 		t.Errorf("admin became alice: %+v", out)
 	}
 	if err := c.ask(metadata); err == nil {
 		t.Error("the connection is open")
 	}
+}
+
+// TestOnlyTheEndOfALoginHasALifetime: librdkafka takes a lifetime in any response for the time of its next login.
+func TestOnlyTheEndOfALoginHasALifetime(t *testing.T) {
+	const lifetime = 10 * time.Second
+	runShareTest(t, func(s *shareTest) {
+		dialer := kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return s.dial(), nil })
+		results, err := kadm.NewClient(client(s, "node:9092", dialer)).AlterUserSCRAMs(s.Context(), nil, []kadm.UpsertSCRAM{
+			{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"},
+			{User: "bob", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: "secret"},
+		})
+		if err != nil || results.Error() != nil {
+			s.Fatal(err, results.Error())
+		}
+		for _, mechanism := range []sasl.Mechanism{scram.Auth{User: "alice", Pass: "secret"}.AsSha256Mechanism(), scram.Auth{User: "bob", Pass: "secret"}.AsSha512Mechanism()} {
+			c := rawClient{s, s.dial()}
+			for _, pause := range []time.Duration{0, lifetime / 2, 2 * lifetime} {
+				time.Sleep(pause)
+				c.handshake(1, mechanism.Name())
+				var lifetimes []int64
+				session, token, err := mechanism.Authenticate(s.Context(), "")
+				for done := false; err == nil && !done; {
+					out := roundTrip(s, c.Conn, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: token}).(*kmsg.SASLAuthenticateResponse)
+					lifetimes = append(lifetimes, out.SessionLifetimeMillis)
+					done, token, err = session.Challenge(out.SASLAuthBytes)
+				}
+				if err != nil || !slices.Equal(lifetimes, []int64{0, lifetime.Milliseconds()}) {
+					s.Errorf("%s after %s: the lifetimes %d, %v", mechanism.Name(), pause, lifetimes, err)
+				}
+			}
+		}
+	}, func(c *server.Config) {
+		c.Auth, c.BrokerConfigs[meta.KeyConnectionsMaxReauthMs] = server.AuthOptional, fmt.Sprint(lifetime.Milliseconds())
+	})
 }
 
 // TestTokensWithoutRequests: after version 0 of SaslHandshake, clients send the mechanism's tokens with nothing but their size.

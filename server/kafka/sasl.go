@@ -38,7 +38,8 @@ func saslHandshake(r *request, in *kmsg.SASLHandshakeRequest) kmsg.Response {
 //
 // Behaviour: carries the mechanism's tokens. A client that fails is told so, and its connection closed.
 //
-// Versions: 1 answers after how many milliseconds the client must authenticate again (KIP-368); 2 is flexible.
+// Versions: in 1, the last response of a login says after how many milliseconds the client must authenticate again (KIP-368);
+// 2 is flexible.
 
 func saslAuthenticate(r *request, in *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.SASLAuthenticateResponse)
@@ -62,8 +63,9 @@ func saslAuthenticate(r *request, in *kmsg.SASLAuthenticateRequest) kmsg.Respons
 	if response != nil {
 		out.SASLAuthBytes = response
 	}
-	if expires := r.connection.authentication.expires; !expires.IsZero() {
-		out.SessionLifetimeMillis = max(1, time.Until(expires).Milliseconds()) // 0 would say that it never ends
+	// Before the last step, expires belongs to the previous login. librdkafka would start another login in the middle of this one.
+	if a := &r.connection.authentication; a.exchange == nil && !a.expires.IsZero() {
+		out.SessionLifetimeMillis = max(1, time.Until(a.expires).Milliseconds()) // 0 would say that it never ends
 	}
 	return out
 }
