@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
@@ -25,11 +26,10 @@ type fetchSession struct {
 	epoch      int32 // that the next request must have
 	usesIDs    bool  // topics are named by id, as from version 13 on
 	topics     map[string]*sessionTopic
-	partitions []sessionPartition
-	positions  map[sessionKey]int // in partitions
-	first      int                // position that the next fetch begins with, so that all have their turn when responses are full
-	memory     int64              // of topics and partitions
-	reserved   int64              // of Server.sessionMemory: the most that memory was
+	partitions []*sessionPartition // in the order in which they are fetched, see moveServedBack
+	byKey      map[sessionKey]*sessionPartition
+	memory     int64 // of topics and partitions
+	reserved   int64 // of Server.sessionMemory: the most that memory was
 
 	// With what the partitions were looked up. While it is the same, they are not looked up again.
 	view      *meta.View
@@ -55,6 +55,8 @@ type sessionPartition struct {
 	err            error             // why there is none
 	highWatermark  record.Offset     // in the last response; -1 after an error, so that the next one has the partition again
 	logStartOffset record.Offset
+	served         bool // the current response has batches of it
+	removed        bool // it is no longer in byKey, and enterSession is about to drop it from partitions
 }
 
 const (
@@ -93,6 +95,9 @@ func (f *fetchHandler) enterSession() error {
 			s.remove(&f.forgotten[i], p.index)
 		}
 	}
+	if len(s.partitions) > len(s.byKey) {
+		s.partitions = slices.DeleteFunc(s.partitions, func(p *sessionPartition) bool { return p.removed })
+	}
 	if len(s.partitions) == 0 {
 		c.endFetchSession() // the request is answered like a full one
 		f.session = 0
@@ -121,8 +126,8 @@ func (f *fetchHandler) startSession(result *broker.FetchResult) {
 	}
 	s := &fetchSession{
 		id: 1 + rand.Int32N(math.MaxInt32), epoch: initialEpoch + 1, usesIDs: f.request.version >= 13,
-		topics: make(map[string]*sessionTopic, len(f.topics)), positions: make(map[sessionKey]int, f.partitionCount),
-		partitions: make([]sessionPartition, 0, f.partitionCount),
+		topics: make(map[string]*sessionTopic, len(f.topics)), byKey: make(map[sessionKey]*sessionPartition, f.partitionCount),
+		partitions: make([]*sessionPartition, 0, f.partitionCount),
 	}
 	c.fetchSession = s
 	c.server.metrics.FetchSessions.Add(1)
@@ -140,6 +145,7 @@ func (f *fetchHandler) startSession(result *broker.FetchResult) {
 		c.endFetchSession()
 		return
 	}
+	s.moveServedBack()
 	f.session = s.id
 }
 
@@ -182,15 +188,13 @@ func (s *fetchSession) set(t *fetchedTopic, requested requestedPartition) *sessi
 		s.memory += int64(sessionTopicBytes + len(name))
 	}
 	key := sessionKey{topic, requested.index}
-	at, found := s.positions[key]
-	if !found {
-		at = len(s.partitions)
-		s.positions[key] = at
-		s.partitions = append(s.partitions, sessionPartition{topic: topic, highWatermark: -1, logStartOffset: -1})
+	p := s.byKey[key]
+	if p == nil {
+		p = &sessionPartition{topic: topic, highWatermark: -1, logStartOffset: -1}
+		s.byKey[key], s.partitions = p, append(s.partitions, p)
 		s.memory += sessionPartitionBytes
 		topic.partitions++
 	}
-	p := &s.partitions[at]
 	p.requestedPartition = requested
 	return p
 }
@@ -199,18 +203,12 @@ func (s *fetchSession) remove(t *fetchedTopic, index int32) {
 	name := s.topicKey(t)
 	topic := s.topics[name]
 	key := sessionKey{topic, index}
-	at, found := s.positions[key]
-	if !found {
+	p := s.byKey[key]
+	if p == nil {
 		return
 	}
-	delete(s.positions, key)
-	last := len(s.partitions) - 1
-	if at != last {
-		s.partitions[at] = s.partitions[last]
-		s.positions[sessionKey{s.partitions[at].topic, s.partitions[at].index}] = at
-	}
-	s.partitions[last] = sessionPartition{}
-	s.partitions = s.partitions[:last]
+	delete(s.byKey, key)
+	p.removed = true
 	s.memory -= sessionPartitionBytes
 	if topic.partitions--; topic.partitions == 0 {
 		delete(s.topics, name)
@@ -218,14 +216,20 @@ func (s *fetchSession) remove(t *fetchedTopic, index int32) {
 	}
 }
 
-// each calls visit for all partitions, in the order in which they are fetched.
-func (s *fetchSession) each(visit func(at int, p *sessionPartition)) {
-	for at := s.first; at < len(s.partitions); at++ {
-		visit(at, &s.partitions[at])
+// moveServedBack moves the partitions that have just returned batches behind the others, as Kafka does. Only the first batch of a
+// response may exceed the client's limits, so a partition with such a batch has to reach the front however busy the others are.
+func (s *fetchSession) moveServedBack() {
+	served := make([]*sessionPartition, 0, 64) // Few enough for the stack.
+	waiting := s.partitions[:0]
+	for _, p := range s.partitions {
+		if p.served {
+			served = append(served, p)
+		} else {
+			waiting = append(waiting, p)
+		}
+		p.served = false
 	}
-	for at := range min(s.first, len(s.partitions)) {
-		visit(at, &s.partitions[at])
-	}
+	s.partitions = append(waiting, served...)
 }
 
 // request returns what the broker is asked for: all partitions that exist and that the client may read.
@@ -239,7 +243,7 @@ func (s *fetchSession) request(r *request) []broker.FetchPartition {
 	s.view, s.rules, s.principal = view, rules, principal
 	var reads topicAccess
 	out := make([]broker.FetchPartition, 0, len(s.partitions))
-	s.each(func(_ int, p *sessionPartition) {
+	for _, p := range s.partitions {
 		if changed || p.partition == nil {
 			p.partition, p.err = p.find(r, s.usesIDs, &reads)
 		}
@@ -248,7 +252,7 @@ func (s *fetchSession) request(r *request) []broker.FetchPartition {
 				Partition: p.partition, Offset: record.Offset(p.offset), MaxBytes: int(p.maxBytes), LeaderEpoch: p.leaderEpoch,
 			})
 		}
-	})
+	}
 	return out
 }
 
@@ -283,7 +287,7 @@ func (p *sessionPartition) find(r *request, usesIDs bool, reads *topicAccess) (*
 // answered notes what a response says of the partition, and reports whether the client does not know that yet.
 func (p *sessionPartition) answered(got *broker.FetchedPartition) bool {
 	news := got.Err != nil || got.ReadReplica != 0 || len(got.Batches) > 0 || got.HighWatermark != p.highWatermark || got.LogStartOffset != p.logStartOffset
-	p.highWatermark, p.logStartOffset = got.HighWatermark, got.LogStartOffset
+	p.highWatermark, p.logStartOffset, p.served = got.HighWatermark, got.LogStartOffset, len(got.Batches) > 0
 	if got.Err != nil {
 		p.highWatermark = -1
 	}
@@ -294,18 +298,15 @@ func (p *sessionPartition) answered(got *broker.FetchedPartition) bool {
 func (s *fetchSession) selectChanged(f *fetchHandler, result *broker.FetchResult) {
 	f.topics, f.slots, f.errors = nil, nil, nil
 	var last *sessionTopic
-	next, slot := s.first, 0
-	s.each(func(at int, p *sessionPartition) {
+	slot := 0
+	for _, p := range s.partitions {
 		answer := -1
 		if p.err == nil {
 			got := &result.Partitions[slot]
 			answer = slot
 			slot++
 			if !p.answered(got) {
-				return
-			}
-			if len(got.Batches) > 0 {
-				next = at + 1
+				continue
 			}
 		} else {
 			p.highWatermark = -1
@@ -317,6 +318,6 @@ func (s *fetchSession) selectChanged(f *fetchHandler, result *broker.FetchResult
 		t := &f.topics[len(f.topics)-1]
 		t.partitions = append(t.partitions, p.requestedPartition)
 		f.slots, f.errors = append(f.slots, answer), append(f.errors, p.err)
-	})
-	s.first = next % len(s.partitions)
+	}
+	s.moveServedBack()
 }
