@@ -30,6 +30,7 @@ type Meters struct {
 	mu    sync.Mutex // guards what follows
 	spent map[uint64]time.Duration
 	swept time.Duration
+	turns turns
 }
 
 // A meter is the time since start at which a client would have used up what it has used, at the rate of its quota. It is stored by a hash
@@ -37,7 +38,7 @@ type Meters struct {
 
 // NewMeters returns meters of clients that have used nothing.
 func NewMeters() *Meters {
-	return &Meters{seed: maphash.MakeSeed(), start: time.Now(), spent: map[uint64]time.Duration{}}
+	return &Meters{seed: maphash.MakeSeed(), start: time.Now(), spent: map[uint64]time.Duration{}, turns: turns{at: map[uint64]time.Duration{}}}
 }
 
 // Add counts what a client has used, and returns for how long it has to wait until it is within its quota again. Less than nothing

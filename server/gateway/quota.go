@@ -11,6 +11,7 @@ import (
 
 // Appends and reads count towards the quotas of Kafka's clients. As there, a request that exceeds one succeeds, and the client has to
 // wait afterwards. Since HTTP has no way to say so in a successful response, later requests are refused until then, with 429.
+// A retry may come on another connection, so the requests from one address share a turn.
 
 // quotaUse is what the client of a request may use, and for how long the request has kept a core busy. Without quotas it is nil, and its
 // methods do nothing.
@@ -51,7 +52,7 @@ func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserve
 		}
 		limit, wait := &u.busy, u.meters.Add(&u.busy, 0)
 		if wait == 0 {
-			limit, wait = &u.bytes, u.meters.Reserve(&u.bytes, float64(u.reserved))
+			limit, wait = &u.bytes, u.meters.Admit(&u.bytes, r.RemoteHost(), float64(u.reserved))
 		}
 		if wait > 0 {
 			return s.quotaExceeded(user, limit, wait)

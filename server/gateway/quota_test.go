@@ -2,12 +2,14 @@ package gateway
 
 import (
 	"context"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -112,5 +114,45 @@ func TestQuotas(t *testing.T) {
 		if got := get(); got.status != 200 {
 			t.Errorf("without quotas: %d %s", got.status, got.body)
 		}
+	})
+}
+
+// TestQuotaSharedWithBusyClients: requests and subscribers get their turns while Kafka's clients keep the quota exceeded.
+func TestQuotaSharedWithBusyClients(t *testing.T) {
+	const rate = 10_000
+	quotas := anonymousQuotas(t, map[access.QuotaType]float64{access.ProducerByteRate: rate, access.ConsumerByteRate: rate})
+	withGateway(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testGateway) {
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, nil
+		}
+		g.broker.read = fakeStream(100, 100, 90)
+		g.serveEvents(100, 1000)
+		ctx, cancel := context.WithCancel(g.t.Context())
+		defer cancel()
+		for _, kind := range []access.QuotaType{access.ProducerByteRate, access.ConsumerByteRate} {
+			limit := quotas.ForClient(kind, access.Anonymous.Name(), "")
+			g.server.config.Meters.Add(&limit, 15*rate)
+			go func() {
+				for sleep.For(ctx, time.Second) == nil {
+					g.server.config.Meters.Add(&limit, rate)
+				}
+			}()
+		}
+		for method, body := range map[string]string{"POST": oneEvent, "GET": ""} {
+			got := g.request(method, streamPath, body, "Content-Type", contentBatch)
+			seconds, err := strconv.Atoi(got.header.Get("Retry-After"))
+			if got.status != 429 || err != nil {
+				g.t.Fatalf("%s above the quota: %d %v", method, got.status, got.header)
+			}
+			time.Sleep(time.Duration(seconds) * time.Second)
+			if got := g.request(method, streamPath, body, "Content-Type", contentBatch); got.status >= 300 {
+				t.Errorf("%s after Retry-After: %d %s", method, got.status, got.body)
+			}
+		}
+		_ = g.subscribe().Close() // It is told to try again.
+		time.Sleep(10 * time.Second)
+		conn := g.subscribe()
+		defer conn.Close()
+		g.receive(conn, 100)
 	})
 }

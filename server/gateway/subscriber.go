@@ -44,7 +44,10 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 	u.unmetered = 0
 	if quotas := config.Quotas(); quotas != nil {
 		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
-		wait := max(config.Meters.Add(&byteRate, float64(sent)), config.Meters.Add(&share, 100*busy.Seconds()))
+		overdrawn, wait := config.Meters.Add(&byteRate, float64(sent)) > 0, config.Meters.Add(&share, 100*busy.Seconds())
+		if overdrawn && wait == 0 {
+			wait = config.Meters.Admit(&byteRate, u, 0)
+		}
 		if wait > 0 {
 			_ = sleep.For(ctx, min(wait, subscription.Heartbeat)) // The caller checks the context.
 			return subscription.Limits{}, nil

@@ -105,6 +105,7 @@ func (c *connection) run() {
 	c.workers.Wait()
 	c.endFetchSession()
 	c.endShareSessions()
+	c.quota.abandonTurn()
 }
 
 // close closes the connection; run returns soon after.
@@ -128,7 +129,7 @@ func (c *connection) logClose(err error) {
 		return
 	}
 	if !errors.Is(err, errMalformed) && !errors.Is(err, errNotAuthenticated) && !errors.Is(err, network.ErrHandshake) && !errors.Is(err, access.ErrRevoked) &&
-		!errors.Is(err, errOldClient) && !errors.Is(err, errAboveQuota) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		!errors.Is(err, errOldClient) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.server.logger.Debug("kafka: connection ended", "remote", c.conn.RemoteAddr(), "error", err)
 		return
 	}

@@ -34,7 +34,6 @@ var (
 	errSessionTopicIDs      = errors.New("a fetch session names its topics either by name or by id")
 	errOtherTopicID         = errors.New("the topic has another id: it was deleted and created again")
 	errOneBatch             = errors.New("a partition of a produce request must hold exactly one record batch of format 2")
-	errAboveQuota           = errors.New("the client is above its quota")
 	errAcks                 = errors.New("acks must be -1, 0 or 1")
 	errMechanism            = errors.New("this SASL mechanism is not enabled")
 	errNotAuthenticating    = errors.New("no SASL handshake has succeeded")
@@ -91,7 +90,6 @@ var kafkaCodes = []struct {
 	{errOtherTopicID, kerr.InconsistentTopicID},
 	{errOneBatch, kerr.InvalidRecord},
 	{errAcks, kerr.InvalidRequiredAcks},
-	{errAboveQuota, kerr.ThrottlingQuotaExceeded},
 	{errMechanism, kerr.UnsupportedSaslMechanism},
 	{errNotAuthenticating, kerr.IllegalSaslState},
 	{errAuthentication, kerr.SaslAuthenticationFailed},

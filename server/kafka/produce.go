@@ -159,7 +159,7 @@ func (p *produceDecoder) decode() error {
 		return err
 	}
 	if quotas := p.connection.server.quotas(); quotas != nil {
-		if p.quota, err = p.connection.awaitProduceQuota(quotas, clientID); err != nil {
+		if p.quota, err = p.connection.awaitProduceTurn(quotas, clientID); err != nil {
 			return err
 		}
 	}

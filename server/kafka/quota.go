@@ -1,12 +1,12 @@
 package kafka
 
 import (
-	"fmt"
 	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 )
@@ -14,16 +14,19 @@ import (
 // Quotas work as in Kafka: a request that exceeds one is answered at once, the answer tells the client for how long it is throttled,
 // and the connection is muted for that time. Each node enforces them for itself.
 //
-// A Produce of a client that is above its quota waits unread, on a new connection too, so that nobody gets more by connecting again.
-// Clients that keep to the throttle time do not notice. For others it takes maxMute at most, and then the connection is closed: they
-// have given up the request by then.
+// Connections that share a quota take turns. A producer's turn comes when its own throttle time is over, whatever the others have sent
+// meanwhile, and a Produce that arrives earlier waits unread. The quota still holds, because each throttle time covers all that the
+// connections have sent so far. A Fetch can be answered without records, so consumers get their turns from access.Meters.Admit.
 //
 // A muted connection is one that looks busy with a request: its next request waits unread, and a timer ends that. So requests pay
 // nothing for it, and a muted connection costs no more than an idle one.
 
 const (
-	// maxMute bounds how long a request waits unread.
+	// maxMute bounds how long a request other than Produce waits unread.
 	maxMute = 30 * time.Second
+	// maxInherited bounds how long a new producer waits for the throttle time of one that has disconnected. No response has announced
+	// that wait, so it must end before the request times out, which takes 20 s in franz-go and 30 s in most other clients.
+	maxInherited = 15 * time.Second
 	// maxAnnounced bounds the throttle time in answers. Clients keep to it, whatever happens to the quota meanwhile.
 	maxAnnounced = 5 * time.Minute
 )
@@ -36,6 +39,9 @@ type quotaUse struct {
 	user       string
 	clientID   string
 	limits     [access.ConnectionCreationRate]access.Limit // by type
+
+	produceLimit access.Limit // under which produceTurn was set
+	produceTurn  time.Time    // before which no Produce is read
 
 	started   time.Time     // since when the request keeps a core busy; zero: it does not
 	took      time.Duration // for how long it did before
@@ -64,12 +70,13 @@ func (c *connection) startQuota(quotas *access.Quotas, clientID string) *quotaUs
 }
 
 // add counts what the request has used. The client waits for the longest time of all quotas that it exceeds.
-func (u *quotaUse) add(t access.QuotaType, used float64) {
+func (u *quotaUse) add(t access.QuotaType, used float64) (wait time.Duration) {
 	server := u.connection.server
-	if wait := server.meters.Add(&u.limits[t], used); wait > 0 {
+	if wait = server.meters.Add(&u.limits[t], used); wait > 0 {
 		server.metrics.Throttled(t.String()).Observe(wait)
 		u.throttled = max(u.throttled, wait)
 	}
+	return wait
 }
 
 // pause stops the request's time until resume, while it waits for something.
@@ -142,33 +149,41 @@ func (c *connection) startProduceQuota(quotas *access.Quotas, clientID []byte) *
 	return u
 }
 
-// throttleProduce counts a Produce request, mutes the connection if necessary and returns the throttle time for the answer.
+// throttleProduce counts a Produce request, sets the connection's next turn and returns the throttle time for the answer.
 func (u *quotaUse) throttleProduce(bytes int) int32 {
-	u.add(access.ProducerByteRate, float64(bytes))
+	if wait := u.add(access.ProducerByteRate, float64(bytes)); wait > 0 {
+		u.produceTurn = time.Now().Add(min(wait, maxAnnounced))
+	}
 	u.addTime()
 	return u.milliseconds()
 }
 
-// awaitProduceQuota waits until the client may produce again. An error closes the connection.
-func (c *connection) awaitProduceQuota(quotas *access.Quotas, clientID []byte) (*quotaUse, error) {
-	for deadline := time.Now().Add(maxMute); ; {
+// awaitProduceTurn waits until the connection may produce again, or its quota is changed. An error closes the connection.
+func (c *connection) awaitProduceTurn(quotas *access.Quotas, clientID []byte) (*quotaUse, error) {
+	for quotas != nil {
 		u := c.startProduceQuota(quotas, clientID)
-		wait := c.server.meters.Add(&u.limits[access.ProducerByteRate], 0)
-		if wait == 0 {
+		if limit := &u.limits[access.ProducerByteRate]; *limit != u.produceLimit {
+			u.abandonTurn()
+			u.produceLimit, u.produceTurn = *limit, time.Now().Add(min(c.server.meters.Abandoned(limit), maxInherited))
+		}
+		wait := time.Until(u.produceTurn)
+		if wait <= 0 {
 			return u, nil
 		}
-		left := time.Until(deadline)
-		if left <= 0 {
-			return nil, fmt.Errorf("%s=%g is exceeded for %s more: %w", access.ProducerByteRate, u.limits[access.ProducerByteRate].Value, wait.Round(time.Second), errAboveQuota)
-		}
-		select {
-		case <-time.After(min(wait, left, time.Second)):
-		case <-c.ctx.Done():
+		if sleep.For(c.ctx, min(wait, time.Second)) != nil {
 			return nil, net.ErrClosed
 		}
-		if quotas = c.server.quotas(); quotas == nil { // they were changed meanwhile
-			return nil, nil
-		}
+		c.reader.bytesBeforeDeadline = 0 // The wait does not count against the client's time to send the request.
+		quotas = c.server.quotas()
+	}
+	return nil, nil
+}
+
+// abandonTurn leaves the rest of a producer's throttle time to the quota's new connections. Otherwise a program that connects for
+// each batch would never be slowed down.
+func (u *quotaUse) abandonTurn() {
+	if u != nil {
+		u.connection.server.meters.Abandon(&u.produceLimit, time.Until(u.produceTurn))
 	}
 }
 
@@ -186,17 +201,17 @@ func (c *connection) mute(wait time.Duration) {
 	})
 }
 
-// fetchable returns how many bytes a Fetch may return, at most the given number: no more than the client could have saved up, and
-// nothing while it is throttled. It may be, since all its connections share the quota.
+// fetchable returns how many bytes a Fetch may return, at most the given number: no more than the client could have saved up. While
+// the quota is exceeded, a connection gets nothing until its turn, and then one second's worth, so that the next turns come soon.
 func (u *quotaUse) fetchable(most int) int {
-	limit := &u.limits[access.ConsumerByteRate]
-	if limit.Type == 0 {
-		return most
+	limit, meters := &u.limits[access.ConsumerByteRate], u.connection.server.meters
+	switch {
+	case meters.Add(limit, 0) == 0:
+		return limit.AtOnce(most)
+	case meters.Admit(limit, u, 0) == 0:
+		return max(1, int(min(float64(most), limit.Value)))
 	}
-	if u.connection.server.meters.Add(limit, 0) > 0 {
-		return 0
-	}
-	return limit.AtOnce(most)
+	return 0
 }
 
 // throttleFetch counts a Fetch.

@@ -3,6 +3,8 @@ package kafka
 import (
 	"encoding/binary"
 	"net"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -100,7 +102,7 @@ func TestMutedConnection(t *testing.T) {
 	})
 }
 
-// TestProducerAboveItsQuota: nobody gets more by connecting again, and a client that does not wait loses its connection.
+// TestProducerAboveItsQuota: a new connection waits for the throttle time of one that was closed, but not until its request times out.
 func TestProducerAboveItsQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		anonymous := access.QuotaEntity{User: access.NamedEntity("ANONYMOUS")}
@@ -111,6 +113,7 @@ func TestProducerAboveItsQuota(t *testing.T) {
 		start := time.Now()
 		produce := func() (throttle uint32, err error) {
 			conn := dial("10.0.0.1")
+			defer synctest.Wait() // until the server has noticed
 			defer conn.Close()
 			send(t, conn, keyProduce, 7, 0, emptyProduce())
 			response, err := receiveResponse(conn)
@@ -122,20 +125,76 @@ func TestProducerAboveItsQuota(t *testing.T) {
 		if throttle, err := produce(); err != nil || throttle != 210_000 { // for 22 bytes
 			t.Errorf("the first request: a throttle time of %d ms, %v", throttle, err)
 		}
-		if _, err := produce(); err == nil || time.Since(start) != maxMute {
-			t.Errorf("the next one, on a new connection: %v after %s", err, time.Since(start))
+		if throttle, err := produce(); err != nil || time.Since(start) != maxInherited || int64(throttle) != maxAnnounced.Milliseconds() {
+			t.Errorf("the next one, on a new connection: a throttle time of %d ms, %v after %s", throttle, err, time.Since(start))
 		}
-		done := make(chan error)
-		go func() {
-			_, err := produce()
-			done <- err
-		}()
-		time.Sleep(time.Second / 2)
-		quotas.Store(nil)
-		if err := <-done; err != nil || time.Since(start) != maxMute+time.Second {
+		time.AfterFunc(time.Second/2, func() { quotas.Store(nil) })
+		if _, err := produce(); err != nil || time.Since(start) != maxInherited+time.Second {
 			t.Errorf("when the quota is gone: %v after %s", err, time.Since(start))
 		}
 	})
+}
+
+// TestProducersTakeTurns: producers that share a quota get equal shares of it, and none loses a request.
+func TestProducersTakeTurns(t *testing.T) {
+	const producers, requestBytes, rounds = 20, 16_000, 10
+	for name, c := range map[string]struct {
+		round      time.Duration // in which the quota allows one request of each producer
+		ignores    bool          // They send their next request at once, as librdkafka does.
+		reconnects bool          // They use a new connection for each request.
+	}{
+		"short throttle times":           {round: 8 * time.Second},
+		"longer than a request may take": {round: 100 * time.Second},
+		"ignored throttle times":         {round: 100 * time.Second, ignores: true},
+		"a connection for each request":  {round: 8 * time.Second, ignores: true, reconnects: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				quota := access.Quota{Entity: access.QuotaEntity{User: access.DefaultEntity}, Type: access.ProducerByteRate}
+				_, dial, stop := quotaServer(t, map[access.Quota]float64{quota: producers * requestBytes / c.round.Seconds()})
+				defer stop()
+				request := frameOf(keyProduce, 7, 0, append(emptyProduce(), make([]byte, requestBytes-22)...))
+				sent, end := make([]int, producers), time.Now().Add(rounds*c.round)
+				var all sync.WaitGroup
+				for i := range sent {
+					all.Go(func() {
+						time.Sleep(time.Duration(i) * c.round / producers / 2) // The later ones find the quota exceeded.
+						conn := dial("10.0.0.1")
+						defer func() { _ = conn.Close() }()
+						for time.Now().Before(end) {
+							time.Sleep(time.Duration(1+i) * time.Millisecond) // The first is nearest to the node.
+							start := time.Now()
+							_, _ = conn.Write(request) // The read reports a closed connection.
+							response, err := receiveResponse(conn)
+							if err != nil || !c.ignores && time.Since(start) > 0 {
+								t.Errorf("request %d of producer %d: %v after %s", sent[i], i, err, time.Since(start))
+								return
+							}
+							if time.Now().Before(end) {
+								sent[i]++
+							}
+							if !c.ignores {
+								time.Sleep(time.Duration(binary.BigEndian.Uint32(response[len(response)-4:])) * time.Millisecond)
+							}
+							if c.reconnects {
+								_ = conn.Close()
+								conn = dial("10.0.0.1")
+							}
+						}
+					})
+				}
+				all.Wait()
+				total := 0
+				for _, n := range sent {
+					total += n
+				}
+				// Beyond the rate, they get ten seconds that were saved up, and the requests that they are still waiting off.
+				if most := producers * (rounds + 1 + 10/c.round.Seconds()); slices.Min(sent) < rounds-1 || float64(total) > most {
+					t.Errorf("the producers sent %d requests, wanted about %d each", sent, rounds)
+				}
+			})
+		})
+	}
 }
 
 // emptyProduce returns the body of a Produce request without topics.

@@ -93,12 +93,14 @@ func (x *shareExchange) prepareFetch(in *kmsg.ShareFetchRequest) (err error) {
 	if x.session, partitions, err = r.enterShareSession(x.fetch.Group, stringOrEmpty(in.MemberID), in.ShareSessionEpoch, added, forgotten); err != nil {
 		return err
 	}
+	if in.IsRenewAck || in.MaxRecords <= 0 || in.MaxBytes <= 0 {
+		return nil
+	}
 	most := r.connection.server.limits.FetchResponseBytes
 	if r.quota != nil {
-		most = r.quota.fetchable(most)
-	}
-	if most == 0 || in.IsRenewAck || in.MaxRecords <= 0 || in.MaxBytes <= 0 {
-		return nil
+		if most = r.quota.fetchable(most); most == 0 {
+			return nil
+		}
 	}
 	x.fetch.Request = delivery.Request{MaxRecords: int(in.MaxRecords), MaxBytes: min(int(in.MaxBytes), most), WholeBatches: in.ShareAcquireMode != recordLimit}
 	x.fetch.Wait = min(milliseconds(in.MaxWaitMillis), maxTimeout)
