@@ -12,9 +12,12 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
+// maxVersionDays is how long a bucket may keep what the nodes have deleted. It allows the usual month for undoing mistakes.
+const maxVersionDays = 31
+
 // Findings are the result of Inspect. Each text is a clause, or "".
 type Findings struct {
-	// Hazard describes a setting with which the bucket loses objects, or keeps deleted ones forever.
+	// Hazard describes a setting with which the bucket loses objects, or keeps deleted ones for too long.
 	Hazard string
 	// LosesObjects says that the hazard deletes or archives current objects.
 	LosesObjects bool
@@ -94,6 +97,7 @@ func (b *bucket) readRules(ctx context.Context) ([]element, error) {
 // judge adds up what the rules do to the objects below the bucket's prefix.
 func (b *bucket) judge(rules []element, hasVersions bool) (found Findings) {
 	keepsVersions, keepsMarkers := hasVersions, hasVersions
+	late := "" // describes a rule that expires versions, but too late
 	for i, rule := range rules {
 		name := fmt.Sprintf("lifecycle rule %d of bucket %s", i+1, b.name)
 		if id := rule.text("ID"); id != "" {
@@ -108,11 +112,18 @@ func (b *bucket) judge(rules []element, hasVersions bool) (found Findings) {
 		case e.unknown != "":
 			found.Unchecked = fmt.Sprintf("%s is unchecked, because Stela cannot interpret %.100q", name, e.unknown)
 		}
-		keepsVersions, keepsMarkers = keepsVersions && !e.expiresVersions, keepsMarkers && !e.expiresMarkers
+		if e.expiresVersions && e.versionDays > maxVersionDays {
+			late = fmt.Sprintf("%s keeps erased and deleted records for %d days; let it expire noncurrent versions after %d days or fewer", name, e.versionDays, maxVersionDays)
+		} else if e.expiresVersions {
+			keepsVersions = false
+		}
+		keepsMarkers = keepsMarkers && (!e.expiresMarkers || e.markerDays > maxVersionDays)
 	}
 	switch {
 	case found.Hazard != "":
 		found.LosesObjects = true
+	case keepsVersions && late != "":
+		found.Hazard = late
 	case keepsVersions:
 		found.Hazard = fmt.Sprintf("bucket %s has or had versioning, which keeps erased and deleted records; "+
 			"add a lifecycle rule that expires noncurrent versions and delete markers", b.name)

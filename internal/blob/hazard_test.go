@@ -21,6 +21,7 @@ func TestHazard(t *testing.T) {
 	move := func(class string) string {
 		return "<Transition><Days>9</Days><StorageClass>" + class + "</StorageClass></Transition>"
 	}
+	after := func(days string) string { return strings.Replace(noncurrent, "1", days, 1) }
 	google := func(action, condition string) string {
 		return "<Action>" + action + "</Action><Condition>" + condition + "</Condition>"
 	}
@@ -37,6 +38,14 @@ func TestHazard(t *testing.T) {
 		{on + noncurrent + "<Prefix>p/marks/</Prefix>", on, "keeps erased"},
 		{on + noncurrent + markers, on, ""},
 		{on + noncurrent + "</Rule><Rule><Filter/>" + on + markers, suspended, ""},
+		{on + after("3650") + markers, on, "keeps erased and deleted records for 3650 days"},
+		{on + after("32") + markers, suspended, "for 32 days"},
+		{on + after("30") + markers, on, ""},
+		{on + after("3650") + markers, "", ""},
+		{on + after("3650") + "</Rule><Rule>" + on + noncurrent + markers, on, ""},
+		{on + noncurrent + "<DelMarkerExpiration><Days>3650</Days></DelMarkerExpiration>", on, "ExpiredObjectDeleteMarker"},
+		{google("<Delete/>", "<DaysSinceNoncurrentTime>3650</DaysSinceNoncurrentTime>"), on, "for 3650 days"},
+		{google("<Delete/>", "<IsLive>false</IsLive><Age>365</Age>"), on, "for 365 days"},
 		{"", suspended, "keeps erased"},
 		{"", "<Status>Paused</Status>", "unchecked"},
 		{on + noncurrent, on, "ExpiredObjectDeleteMarker"},

@@ -3,6 +3,7 @@ package blob
 import (
 	"encoding/xml"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -40,6 +41,7 @@ func (e element) eachLeaf(parents string, visit func(path, text string)) {
 type effect struct {
 	deletes, archives               bool   // some current objects
 	expiresVersions, expiresMarkers bool   // of all objects
+	versionDays, markerDays         int    // after which they expire
 	unknown                         string // a part of the rule that Stela does not know
 }
 
@@ -64,6 +66,12 @@ func effectOf(rule element, prefix string) effect {
 		e.expiresVersions, e.expiresMarkers = false, false
 	}
 	return e
+}
+
+// days returns 0 for a text that is no number.
+func days(text string) int {
+	n, _ := strconv.Atoi(text)
+	return n
 }
 
 // The storage classes of S3. An object in an archive must be restored before it can be read.
@@ -91,9 +99,9 @@ func readAmazonRule(rule element) (e effect, s scope) {
 		case "Expiration/Days", "Expiration/Date", "AllVersionsExpiration/Days":
 			e.deletes = e.deletes || text != "0"
 		case "Expiration/ExpiredObjectDeleteMarker", "DelMarkerExpiration/Days":
-			e.expiresMarkers = e.expiresMarkers || text != "false"
+			e.expiresMarkers, e.markerDays = e.expiresMarkers || text != "false", max(e.markerDays, days(text))
 		case "NoncurrentVersionExpiration/NoncurrentDays":
-			e.expiresVersions = true
+			e.expiresVersions, e.versionDays = true, days(text)
 		case "NoncurrentVersionExpiration/NewerNoncurrentVersions":
 			keepsNewest = text != "0"
 		case "Transition/StorageClass":
@@ -122,7 +130,9 @@ func readGoogleRule(rule element) (e effect, s scope) {
 		case "IsLive":
 			onlyNoncurrent = onlyNoncurrent || strings.EqualFold(text, "false")
 		case "DaysSinceNoncurrentTime":
-			onlyNoncurrent = true
+			onlyNoncurrent, e.versionDays = true, max(e.versionDays, days(text))
+		case "Age": // A new object may be deleted at once, and its version then stays for that long.
+			e.versionDays = max(e.versionDays, days(text))
 		case "NumberOfNewerVersions", "NoncurrentTimeBefore": // A deleted object never gets a newer version.
 			onlyNoncurrent, s.narrowed = onlyNoncurrent || text != "0", true
 		case "MatchesPrefix":
@@ -131,7 +141,7 @@ func readGoogleRule(rule element) (e effect, s scope) {
 			s.narrowed = true
 		case "DaysSinceCustomTime", "CustomTimeBefore":
 			s.idle = true
-		case "Age", "SetStorageClass", "AbortIncompleteMultipartUpload":
+		case "SetStorageClass", "AbortIncompleteMultipartUpload":
 		default:
 			e.unknown = path
 		}
