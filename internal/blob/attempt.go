@@ -31,11 +31,12 @@ type attempt struct {
 	region  string
 	silence time.Duration
 
-	ctx       context.Context // ends when watchdog fires
-	watchdog  *time.Timer     // is reset whenever bytes move
-	keys      credentials.Value
-	lacksKeys bool
-	broken    bool // A connection has failed.
+	ctx         context.Context // ends when watchdog fires
+	watchdog    *time.Timer     // is reset whenever bytes move
+	keys        credentials.Value
+	lacksKeys   bool
+	broken      bool      // A connection has failed.
+	respondedAt time.Time // of the last response's header
 
 	mu     sync.Mutex // guards upload, which net/http may still read after the response
 	upload []byte     // nil once run has returned
@@ -61,7 +62,7 @@ func (a *attempt) run(ctx context.Context, request func(minio.Core) error) (err 
 	if a.watchdog.Stop(); err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	a.bucket.slowest.Store(max(1, int64(time.Since(began)), a.bucket.slowest.Load()/8*7))
+	a.bucket.slowest.Store(max(1, int64(a.respondedAt.Sub(began)), a.bucket.slowest.Load()/8*7))
 	return nil
 }
 
@@ -101,9 +102,13 @@ func (a *attempt) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 		a.bucket.reached.Store(true)
 		a.watchdog.Reset(a.silence)
+		a.respondedAt = time.Now()
 		location := response.Header.Get("Location")
 		if response.StatusCode/100 != 3 || location == "" {
-			response.Body = watchedBody{response.Body, a}
+			body := watchedBody{response.Body, a, response.StatusCode/100 == 2}
+			if response.Body = body; body.isSuccess {
+				NoteProgress(a.ctx, 0)
+			}
 			return response, nil
 		}
 		response.Body.Close()
@@ -165,17 +170,22 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 	r.watchdog.Reset(r.silence)
 	n := copy(p, r.upload[r.offset:])
 	r.offset += n
+	NoteProgress(r.ctx, n)
 	return n, nil
 }
 
 type watchedBody struct {
 	io.ReadCloser
 	*attempt
+
+	isSuccess bool // The text of an error is no progress.
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	b.watchdog.Reset(b.silence)
+	if b.watchdog.Reset(b.silence); b.isSuccess {
+		NoteProgress(b.ctx, n)
+	}
 	if w, ok := b.ctx.Value(responseCopyKey{}).(io.Writer); ok {
 		_, _ = w.Write(p[:n]) // It is a buffer.
 	}

@@ -43,7 +43,7 @@ type bucket struct {
 	// The requests learn these from the responses.
 	region  atomic.Pointer[string] // never nil
 	reached atomic.Bool            // The endpoint has responded once, so its address is right.
-	slowest atomic.Int64           // about the longest time.Duration of the recent requests that succeeded
+	slowest atomic.Int64           // about the longest time.Duration for which a recent, successful request waited for its response
 }
 
 // Put implements Store. The MD5 sum is the one check of an upload that every vendor makes.
@@ -82,16 +82,25 @@ func (b *bucket) Get(ctx context.Context, key string, buffer []byte) ([]byte, er
 	return buffer, nil
 }
 
-// GetRange implements Store.
+// minResumedBytes is how much of a response must have arrived for its loss to count as progress, not as a failure.
+const minResumedBytes = 16 << 10
+
+// GetRange implements Store. After a broken response, it asks only for the rest.
 func (b *bucket) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
-	if err := checkKey(key); err != nil || len(buffer) == 0 {
-		return err
+	err := checkKey(key)
+	for done, n := 0, 0; err == nil && done < len(buffer); done += n {
+		n, err = b.getSome(ctx, key, offset+int64(done), buffer[done:])
 	}
+	return err
+}
+
+// getSome fills the beginning of a buffer, and usually all of it.
+func (b *bucket) getSome(ctx context.Context, key string, offset int64, buffer []byte) (n int, err error) {
 	var options minio.GetObjectOptions
 	if err := options.SetRange(offset, offset+int64(len(buffer))-1); err != nil {
-		return err
+		return 0, err
 	}
-	return b.retry(ctx, key, nil, func(client minio.Core) error {
+	err = b.retry(ctx, key, nil, func(client minio.Core) error {
 		body, info, _, err := client.GetObject(ctx, b.name, b.prefix+key, options)
 		if err == nil {
 			defer body.Close()
@@ -104,9 +113,12 @@ func (b *bucket) GetRange(ctx context.Context, key string, offset int64, buffer 
 		case info.Size > size:
 			return errors.New("the server ignores the header Range")
 		}
-		_, err = io.ReadFull(body, buffer)
+		if n, err = io.ReadFull(body, buffer); n >= minResumedBytes {
+			return nil
+		}
 		return err
 	})
+	return n, err
 }
 
 // List implements Store.

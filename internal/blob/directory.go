@@ -68,6 +68,7 @@ func (d Directory) put(ctx context.Context, key string, data []byte, mayFinish f
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
+	NoteProgress(ctx, 0)
 	return syncDirectory(dir)
 }
 
@@ -77,6 +78,7 @@ func writeInSteps(ctx context.Context, f *os.File, data []byte) error {
 		p.turn <- struct{}{}
 		start := time.Now()
 		err := writeAndSync(f, data[:StepBytes])
+		NoteProgress(ctx, StepBytes)
 		Rest(ctx, start)
 		if <-p.turn; err != nil {
 			return err
@@ -129,20 +131,22 @@ func (d Directory) open(key string) (*os.File, error) {
 }
 
 // GetRange implements Store.
-func (d Directory) GetRange(_ context.Context, key string, offset int64, buffer []byte) error {
+func (d Directory) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
 	f, err := d.open(key)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if _, err = f.ReadAt(buffer, offset); errors.Is(err, io.EOF) {
+	NoteProgress(ctx, 0)
+	_, err = io.ReadFull(steppedReader{ctx, io.NewSectionReader(f, offset, int64(len(buffer)))}, buffer)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%s: %w", key, ErrTooShort)
 	}
 	return err
 }
 
 // Get implements Store.
-func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, error) {
+func (d Directory) Get(ctx context.Context, key string, buffer []byte) ([]byte, error) {
 	f, err := d.open(key)
 	if err != nil {
 		return nil, err
@@ -152,7 +156,7 @@ func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, er
 	if err != nil {
 		return nil, err
 	}
-	return readAll(f, info.Size(), buffer)
+	return readAll(steppedReader{ctx, f}, info.Size(), buffer)
 }
 
 // isMissing also accepts the error for a key below another object, which a bucket does not tell apart.
@@ -180,7 +184,7 @@ func readAll(r io.Reader, size int64, buffer []byte) (_ []byte, err error) {
 }
 
 // List implements Store. It includes partial files, so that they are deleted with their neighbours.
-func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
+func (d Directory) List(ctx context.Context, dir string) ([]Entry, error) {
 	if err := checkDirectory(dir); err != nil {
 		return nil, err
 	}
@@ -190,6 +194,7 @@ func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
 	}
 	var entries []Entry
 	for _, file := range files {
+		NoteProgress(ctx, 0)
 		switch info, err := os.Stat(d.path(dir + file.Name())); {
 		case errors.Is(err, fs.ErrNotExist): // It was just renamed or deleted.
 		case err != nil:
@@ -205,13 +210,14 @@ func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
 }
 
 // Delete implements Store. It also removes the directories that become empty, as a bucket does.
-func (d Directory) Delete(_ context.Context, key string) error {
+func (d Directory) Delete(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
 	if err := os.Remove(d.path(key)); err != nil && !isMissing(err) {
 		return err
 	}
+	NoteProgress(ctx, 0)
 	// os.Remove would also remove a file, or a link to a directory that is not empty.
 	for dir := path.Dir(key); dir != "." && syscall.Rmdir(d.path(dir)) == nil; {
 		dir = path.Dir(dir)

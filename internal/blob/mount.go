@@ -36,7 +36,7 @@ func newMount(dir Directory) *mount {
 
 // await runs a call in the background. After an error, the call may still be running.
 func (m *mount) await(ctx context.Context, call func() error) error {
-	if err := ctx.Err(); err != nil {
+	if err := whyEnded(ctx); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
@@ -52,7 +52,7 @@ func (m *mount) await(ctx context.Context, call func() error) error {
 	case err := <-done:
 		return explainAccess(err)
 	case <-ctx.Done():
-		return fmt.Errorf("the directory %s has not responded: %w", m.dir, ctx.Err())
+		return fmt.Errorf("the directory %s has not responded: %w", m.dir, whyEnded(ctx))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -103,6 +104,7 @@ func newTransport(a *account) (http.RoundTripper, error) {
 		return nil, err
 	}
 	transport.MaxIdleConnsPerHost = 64 // A cold stream is read with that many requests at once.
+	transport.DialContext = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second, Control: limitUnsent}).DialContext
 	if a.setting("ca_bundle") == "" {
 		return transport, nil
 	}

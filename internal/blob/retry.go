@@ -83,7 +83,7 @@ func (b *bucket) retry(ctx context.Context, key string, upload []byte, request f
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return b.describe(key, ctx.Err(), a.keys)
+			return b.describe(key, whyEnded(ctx), a.keys)
 		case region != a.region && regionName.MatchString(region) && moves < maxRedirects:
 			b.region.Store(&region)
 			moves++
@@ -111,7 +111,7 @@ func (b *bucket) retry(ctx context.Context, key string, upload []byte, request f
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%w while retrying %w", ctx.Err(), err)
+			return fmt.Errorf("%w while retrying %w", whyEnded(ctx), err)
 		case <-time.After(pause/2 + rand.N(pause/2)):
 			pause = min(2*pause, maxPause)
 		}
