@@ -23,9 +23,9 @@ import (
 // does without them (see ShardPoint.LocalFrom), and only a new snapshot has to wait.
 
 const (
-	// copyPatience is for how long a point begins copies that it can do without, and waits for a part of one.
+	// copyPatience is for how long a point begins copies that it can do without, and waits for one that makes no progress.
 	copyPatience = 4 * time.Second
-	// neededPatience is the wait for a part of any other slice.
+	// neededPatience is that wait for any other slice.
 	neededPatience = 30 * time.Second
 	slicesPerList  = 1024
 )

@@ -11,7 +11,7 @@ import (
 )
 
 // minWideningRate is the speed of an upload, in bytes per second, below which the link counts as full. More
-// uploads would then only slow each other down until they time out.
+// uploads would then only slow each other down.
 const minWideningRate = 4 << 20
 
 // uploads stores the objects of a chain in parallel, with a bounded number of buffers. It is used by one

@@ -2,13 +2,10 @@ package tier
 
 import (
 	"container/list"
-	"context"
-	"errors"
-	"fmt"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
@@ -25,8 +22,6 @@ const (
 	failureLasts = 500 * time.Millisecond
 	// roomPoll is how soon a reader that found no room tries again.
 	roomPoll = 20 * time.Millisecond
-	// maxDownloads bounds the concurrent requests.
-	maxDownloads = 64
 	// maxDamaged bounds the damaged slices that a node remembers.
 	maxDamaged = 16
 )
@@ -57,7 +52,7 @@ type piece struct {
 	done    chan struct{}
 
 	usedAt    time.Time
-	loadedAt  time.Time // zero during the download
+	loadedAt  time.Time // zero until the download has ended
 	frame     *frame.Frame
 	directory *directory // replaces the frame if the piece is the object's directory
 	err       error
@@ -66,11 +61,19 @@ type piece struct {
 	ahead    int  // how many chunks to read ahead when it is first used
 }
 
-func (p *piece) memory() int64 { return int64(frame.ClassSize(int(p.key.end - p.key.start))) }
+func (p *piece) size() int64 { return int64(p.key.end - p.key.start) }
+
+func (p *piece) memory() int64 { return int64(frame.ClassSize(int(p.size()))) }
+
+func (p *piece) isDirectory() bool { return p.key.end == p.source.slice.Bytes }
+
+// isOutdated reports whether a failed download may be repeated.
+func (p *piece) isOutdated() bool { return p.err != nil && time.Since(p.loadedAt) >= failureLasts }
 
 // The ranks of pieces, in the order of their eviction.
 const (
 	rankSpent     = iota // No reader is expected.
+	rankIdle             // Its reader has left, or is slow.
 	rankWanted           // Only a reader that waits may evict this rank and the next.
 	rankDirectory        // Without it, the slice's other pieces cannot be found.
 	rankReserved         // It is not evicted.
@@ -85,7 +88,7 @@ func (p *piece) rank(now time.Time) int {
 	case now.Sub(p.loadedAt) < reservedFor:
 		return rankReserved
 	case now.Sub(p.usedAt) >= wantedFor:
-		return rankSpent
+		return rankIdle
 	case p.directory != nil:
 		return rankDirectory
 	}
@@ -96,25 +99,45 @@ func (p *piece) rank(now time.Time) int {
 type cache struct {
 	tier *Tier
 
-	mu        sync.Mutex // guards the fields below
-	pieces    map[pieceKey]*piece
-	byUse     list.List // of *piece, the least recently used first
-	bytes     int64
-	downloads int
-	refused   map[record.Partition]bool // whose readers wait for room
-	damaged   map[string]*piece         // by the object's key
-	warnedAt  time.Time                 // of a failed download
+	mu       sync.Mutex          // guards the fields below
+	pieces   map[uint64][]*piece // by the slice's nonce
+	byUse    list.List           // of *piece, the least recently used first
+	bytes    int64
+	link     link
+	scans    map[record.Partition]*scan
+	prunedAt time.Time                 // of scans
+	refused  map[record.Partition]bool // whose readers wait for room
+	damaged  map[string]*piece         // by the object's key
+	warnedAt time.Time                 // of a failed download
 }
 
 func (c *cache) init(t *Tier) {
-	c.tier, c.pieces, c.refused, c.damaged = t, map[pieceKey]*piece{}, map[record.Partition]bool{}, map[string]*piece{}
+	c.tier, c.pieces, c.refused, c.damaged = t, map[uint64][]*piece{}, map[record.Partition]bool{}, map[string]*piece{}
+	c.scans = map[record.Partition]*scan{}
 }
 
-// get returns a piece, and starts its download if necessary. It returns nil if there is no room. A piece
-// that nobody waits for yet may use only half of the room. The caller holds mu.
-func (c *cache) get(source *coldRun, extents []extent, isAwaited bool) *piece {
+// A need says why a piece is wanted.
+type need int
+
+const (
+	needAhead  need = iota // No reader waits for it yet, so it may use only half of the cache and of the link.
+	needBulk               // A sequential reader waits for it.
+	needUrgent             // It is a directory, or a single block for a reader that wants no more.
+)
+
+func (c *cache) find(key pieceKey) *piece {
+	for _, p := range c.pieces[key.nonce] {
+		if p.key == key {
+			return p
+		}
+	}
+	return nil
+}
+
+// get returns a piece, and orders its download if necessary. It returns nil if there is no room. The caller holds mu.
+func (c *cache) get(source *coldRun, extents []extent, why need) *piece {
 	key := keyOf(source, extents)
-	if p := c.pieces[key]; p != nil && (p.err == nil || time.Since(p.loadedAt) < failureLasts) {
+	if p := c.find(key); p != nil && !p.isOutdated() {
 		c.byUse.MoveToBack(p.place)
 		p.usedAt = time.Now()
 		return p
@@ -122,23 +145,39 @@ func (c *cache) get(source *coldRun, extents []extent, isAwaited bool) *piece {
 		c.remove(p)
 	}
 	p := &piece{key: key, source: *source, extents: extents, done: make(chan struct{}), usedAt: time.Now(), ahead: 1}
-	if !isAwaited && !c.isHalfFree(p.memory()) || c.downloads >= maxDownloads || !c.makeRoom(p.memory()) || !c.tier.spawn(func() { c.download(p) }) {
+	if !c.admits(p, why) {
 		return nil
 	}
-	c.pieces[key], p.place = p, c.byUse.PushBack(p)
+	c.pieces[key.nonce], p.place = append(c.pieces[key.nonce], p), c.byUse.PushBack(p)
 	c.bytes += p.memory()
-	c.downloads++
+	if why == needBulk && len(c.scans) == 1 && !c.link.isKnown { // That makes up for the small first chunk.
+		p.ahead = 2
+	}
+	c.link.add(p, why == needUrgent)
+	c.startDownloads()
 	return p
+}
+
+func (c *cache) admits(p *piece, why need) bool {
+	switch {
+	case c.tier.ctx.Err() != nil:
+		return false
+	case why == needAhead && (!c.link.isHalfIdle() || !c.isHalfFree(p.memory())):
+		return false
+	case why == needBulk && c.link.waitingBytes > c.tier.config.CacheBytes/4: // A long line must leave room for urgent pieces.
+		return false
+	}
+	return c.makeRoom(p.memory())
 }
 
 func (c *cache) isHalfFree(wanted int64) bool {
 	excess, now := c.bytes+wanted-c.tier.config.CacheBytes/2, time.Now()
 	for e := c.byUse.Front(); e != nil && excess > 0; e = e.Next() {
-		if p := e.Value.(*piece); p.rank(now) == rankSpent {
+		if p := e.Value.(*piece); p.rank(now) <= rankIdle {
 			excess -= p.memory()
 		}
 	}
-	return excess <= 0 && c.downloads < maxDownloads/2
+	return excess <= 0
 }
 
 // makeRoom lets one piece exceed the budget, so that the largest batch can be read beside its directory.
@@ -157,7 +196,10 @@ func (c *cache) makeRoom(wanted int64) bool {
 }
 
 func (c *cache) remove(p *piece) {
-	delete(c.pieces, p.key)
+	nonce := p.key.nonce
+	if c.pieces[nonce] = slices.DeleteFunc(c.pieces[nonce], func(other *piece) bool { return other == p }); len(c.pieces[nonce]) == 0 {
+		delete(c.pieces, nonce)
+	}
 	c.byUse.Remove(p.place)
 	c.bytes -= p.memory()
 	if p.frame != nil {
@@ -169,8 +211,9 @@ func (c *cache) remove(p *piece) {
 func (c *cache) drop(isChosen func(*piece) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range c.pieces {
-		if isChosen(p) {
+	for e := c.byUse.Front(); e != nil; {
+		p := e.Value.(*piece)
+		if e = e.Next(); isChosen(p) {
 			c.remove(p)
 		}
 	}
@@ -193,67 +236,13 @@ func (c *cache) wakeSoon(partition record.Partition) {
 	c.refused[partition] = true
 }
 
-func (c *cache) download(p *piece) {
-	t, s, key := c.tier, &p.source.slice, p.source.key()
-	f := t.config.Pool.Get(int(p.key.end - p.key.start))
-	defer f.Release()
-	err := t.getExtents(key, p.extents, f.Bytes())
-	var d *directory
-	if err == nil && p.key.end == s.Bytes {
-		d = parseDirectory(s, f.Bytes())
-	}
-	isDamage := (errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooShort)) && t.isCurrent(&p.source)
-
-	c.mu.Lock()
-	c.downloads--
-	p.loadedAt, p.directory, p.err = time.Now(), d, err
-	if err == nil && d == nil && c.pieces[p.key] == p {
-		f.Retain()
-		p.frame = f
-	}
-	known := c.damaged[key]
-	if isDamage = isDamage && known == nil && len(c.damaged) < maxDamaged; isDamage {
-		c.damaged[key] = p
-	} else if err == nil && known != nil && known.key == p.key {
-		delete(c.damaged, key)
-	}
-	warn := err != nil && t.ctx.Err() == nil && time.Since(c.warnedAt) >= time.Minute
-	if warn {
-		c.warnedAt = time.Now()
-	}
-	c.mu.Unlock()
-	close(p.done)
-	t.config.Wake(s.Partition)
-	if isDamage {
-		t.config.Logger.Error("cannot read cold records; run stela tier verify", "error", err)
-	} else if warn {
-		t.config.Logger.Warn("cannot download cold records", "error", err)
-	}
-}
-
-func (t *Tier) getExtents(key string, extents []extent, into []byte) error {
-	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout*time.Duration(1+len(into)/(4*chunkBytes)))
-	defer cancel()
-	err := t.config.Store.GetRange(ctx, key, int64(extents[0].start), into)
-	if err == nil {
-		t.downloaded.Add(int64(len(into)))
-		if err = checkExtents(into, extents[0].start, extents); err == nil {
-			return nil
-		}
-		err = fmt.Errorf("%s: %w", key, err)
-	}
-	t.failures.Add(1)
-	t.suspicious.Store(true)
-	return err
-}
-
 // recheckDamage finds out which of the damaged slices have been repaired or removed.
 func (c *cache) recheckDamage() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for key, p := range c.damaged {
 		if c.tier.isCurrent(&p.source) {
-			c.get(&p.source, p.extents, true)
+			c.get(&p.source, p.extents, needUrgent)
 		} else {
 			delete(c.damaged, key)
 		}

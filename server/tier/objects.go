@@ -30,21 +30,17 @@ type Object struct {
 // Key returns the object's key in the tier.
 func (o *Object) Key() string { return Key(o.Shard, &o.Slice) }
 
-// Download appends the verified object to dst. The timeout applies to each part, so that it tells an
-// outage from a large object.
+// Download appends the verified object to dst. It fails once it has made no progress for the timeout.
 func (o *Object) Download(ctx context.Context, store blob.Store, dst []byte, timeout time.Duration) ([]byte, error) {
-	const partBytes = 2 << 20
 	if store == nil {
 		return dst, errNoLocation
 	}
+	ctx, cancel := blob.WithStallTimeout(ctx, timeout)
+	defer cancel()
 	start, size := len(dst), int(o.Slice.Bytes)
 	dst = slices.Grow(dst, size)[:start+size]
-	for at := 0; at < size; at += partBytes {
-		part, cancel := context.WithTimeout(ctx, timeout)
-		err := store.GetRange(part, o.Key(), int64(at), dst[start+at:start+min(size, at+partBytes)])
-		if cancel(); err != nil {
-			return dst, err
-		}
+	if err := store.GetRange(ctx, o.Key(), 0, dst[start:]); err != nil {
+		return dst, err
 	}
 	if err := Check(&o.Slice, dst[start:]); err != nil {
 		return dst, fmt.Errorf("%s: %w", o.Key(), err)

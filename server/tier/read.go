@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
@@ -17,12 +19,8 @@ import (
 	"github.com/stela-db/stela/server/layout"
 )
 
-const (
-	// chunkBytes bounds the blocks that a sequential reader downloads at once. They fill a frame.
-	chunkBytes = 2<<20 - frame.Prefix
-	// maxChunksAhead is how far the read-ahead grows.
-	maxChunksAhead = 12
-)
+// maxChunksAhead is how far the read-ahead grows.
+const maxChunksAhead = 12
 
 // ErrLoading is the result of a read that must not wait. Config.Wake follows it.
 var ErrLoading = apierr.ErrLoading
@@ -79,7 +77,7 @@ func (t *Tier) open(ctx context.Context, shard record.Shard, run *index.Run, noW
 		return nil, unreadable(err)
 	}
 	r := &reading{Tier: t, caller: ctx, source: coldRun{shard, s}, noWait: noWait}
-	return r, r.use([]extent{directoryExtent(&s)}, func(p *piece) { r.directory = p.directory })
+	return r, r.use([]extent{directoryExtent(&s)}, needUrgent, func(p *piece) { r.directory = p.directory })
 }
 
 // A DownloadError is the store's failure as readers get it. Its text leaves out the cause, which names
@@ -96,20 +94,24 @@ func unreadable(err error) error {
 	return fmt.Errorf("read from the tier: %s: %w", err.Error(), apierr.ErrStorage)
 }
 
-// use calls a function with a loaded piece, while it holds the cache's lock.
-func (r *reading) use(extents []extent, use func(*piece)) error {
-	for began := time.Now(); ; {
-		done, err := r.try(extents, use)
-		if !errors.Is(err, ErrLoading) || r.noWait || time.Since(began) > requestTimeout {
+// use calls a function with a loaded piece, while it holds the cache's lock. It waits for as long as the
+// piece is in line and the downloads advance.
+func (r *reading) use(extents []extent, why need, use func(*piece)) error {
+	for since, arrived := time.Now(), r.cache.link.arrived.Load(); ; {
+		done, err := r.try(extents, why, use)
+		if !errors.Is(err, ErrLoading) || r.noWait || time.Since(since) > requestTimeout {
 			return err
 		}
-		var poll <-chan time.Time
-		if done == nil {
-			poll = time.After(roomPoll)
+		poll := roomPoll
+		if done != nil {
+			poll = reservedFor // Asking again keeps the piece's place in line.
+			if now := r.cache.link.arrived.Load(); now != arrived {
+				since, arrived = time.Now(), now
+			}
 		}
 		select {
 		case <-done:
-		case <-poll:
+		case <-time.After(poll):
 		case <-r.caller.Done():
 			return err
 		case <-r.ctx.Done():
@@ -118,10 +120,10 @@ func (r *reading) use(extents []extent, use func(*piece)) error {
 	}
 }
 
-func (r *reading) try(extents []extent, use func(*piece)) (done <-chan struct{}, err error) {
+func (r *reading) try(extents []extent, why need, use func(*piece)) (done <-chan struct{}, err error) {
 	r.cache.mu.Lock()
 	defer r.cache.mu.Unlock()
-	switch p := r.cache.get(&r.source, extents, true); {
+	switch p := r.cache.get(&r.source, extents, why); {
 	case p == nil:
 		r.cache.wakeSoon(r.source.slice.Partition)
 		return nil, ErrLoading
@@ -135,44 +137,45 @@ func (r *reading) try(extents []extent, use func(*piece)) (done <-chan struct{},
 	}
 }
 
-// chunk returns the range of blocks that sequential readers download together with a block.
-func (d *directory) chunk(block int) (first, end int) {
-	for end = 1; end < len(d.batches); end++ {
-		if d.batches[end].end()-d.batches[first].start <= chunkBytes {
-			continue
-		}
-		if end > block {
-			break
-		}
-		first = end
-	}
-	return first, end
-}
-
 // Read returns the block that has the request's first offset, and perhaps the following ones.
 func (t *Tier) Read(ctx context.Context, request Request) (blocks Blocks, err error) {
+	if request.To-1 > request.From { // While the directories load, a reader of many partitions makes them all known.
+		t.cache.mu.Lock()
+		t.cache.noteScan(request.Run.Partition)
+		t.cache.mu.Unlock()
+	}
 	r, err := t.open(ctx, request.Shard, request.Run, request.NoWait)
 	if err != nil {
 		return blocks, err
 	}
 	block := r.find(request.From)
-	first, end := r.chunk(block)
-	goesOn := request.To-1 > r.lasts[block]
+	first, end, why, goesOn := block, block+1, needUrgent, request.To-1 > r.lasts[block]
 	t.cache.mu.Lock()
-	// After an error in the chunk, the blocks before the damage can still be read.
-	if p := t.cache.pieces[keyOf(&r.source, r.batches[first:end])]; p == nil && !goesOn || t.cache.isDamaged(&r.source) {
-		first, end, goesOn = block, block+1, false
+	switch {
+	case t.cache.isDamaged(&r.source): // After an error in a chunk, the blocks before the damage can still be read.
+		goesOn = false
+	case goesOn:
+		why = needBulk
+		first, end = t.cache.chunk(&r.source, r.directory, block, request.To < math.MaxInt64)
+	default:
+		first, end, _ = t.cache.cachedChunk(&r.source, r.directory, block)
 	}
 	t.cache.mu.Unlock()
 	last, start, ahead := block, r.batches[block].start, 0
 	for last+1 < end && int(r.batches[last+1].end()-start) <= request.MaxBytes {
 		last++
 	}
-	err = r.use(r.batches[first:end], func(p *piece) {
+	err = r.use(r.batches[first:end], why, func(p *piece) {
 		p.frame.Retain()
 		blocks = Blocks{extent{start: start, bytes: r.batches[last].end() - start}.in(p.frame.Bytes(), p.key.start), r.lasts[last], p.frame}
 		isTaken := !request.MustFit || len(blocks.Batches) <= request.MaxBytes
-		if p.consumed = p.consumed || last == end-1 && isTaken; goesOn {
+		if !p.consumed && last == end-1 && isTaken {
+			p.consumed = true
+			if s := t.cache.scans[r.source.slice.Partition]; s != nil {
+				s.addToPace(p.size())
+			}
+		}
+		if goesOn {
 			ahead, p.ahead = p.ahead, 0
 		}
 		if time.Since(p.loadedAt) > reservedFor { // More chunks would be evicted before this slow reader needs them.
@@ -203,17 +206,17 @@ func (r *reading) readAhead(block, chunks int, to record.Offset) {
 	left := chunks
 	for i := range sources {
 		// One directory more than necessary saves a round trip later.
-		found := r.cache.get(&sources[i], []extent{directoryExtent(&sources[i].slice)}, false)
+		found := r.cache.get(&sources[i], []extent{directoryExtent(&sources[i].slice)}, needAhead)
 		if found == nil || left <= 0 {
 			return
 		}
 		d := found.directory
 		if d == nil {
-			left -= 1 + int(sources[i].slice.BatchBytes/chunkBytes)
+			left -= 1 + int(sources[i].slice.BatchBytes)/r.cache.chunkBytes(r.source.slice.Partition)
 		}
 		for ; d != nil && left > 0 && block < len(d.lasts) && (block == 0 || d.lasts[block-1]+1 < to); left-- {
-			first, end := d.chunk(block)
-			p := r.cache.get(&sources[i], d.batches[first:end], false)
+			first, end := r.cache.chunk(&sources[i], d, block, false)
+			p := r.cache.get(&sources[i], d.batches[first:end], needAhead)
 			if p == nil {
 				return
 			}
@@ -243,7 +246,7 @@ func (t *Tier) AppendTimes(ctx context.Context, shard record.Shard, run *index.R
 	}
 	var commands []byte
 	block := r.find(offset)
-	if err := r.use(r.commands[block:block+1], func(p *piece) { commands, p.consumed = bytes.Clone(p.frame.Bytes()), true }); err != nil {
+	if err := r.use(r.commands[block:block+1], needUrgent, func(p *piece) { commands, p.consumed = bytes.Clone(p.frame.Bytes()), true }); err != nil {
 		return nil, 0, err
 	}
 	footer, err := asFooter(commands)
@@ -266,7 +269,7 @@ func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.
 		return record.Footer{}, ErrNeeded
 	}
 	for {
-		attempt, cancel := context.WithTimeout(t.ctx, requestTimeout)
+		attempt, cancel := blob.WithStallTimeout(t.ctx, requestTimeout)
 		footer, err := ReadCommands(attempt, t.config.Store, shard, s)
 		cancel()
 		if err != nil {

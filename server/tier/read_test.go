@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,6 +33,12 @@ type readTest struct {
 	model  builder
 	batch  []byte // of each block
 	budget int64  // the most that the cache may hold
+
+	rate   int        // the bytes per second that all downloads share; 0 for no limit
+	mu     sync.Mutex // guards freeAt
+	freeAt time.Time  // of the link
+
+	requests atomic.Int64
 }
 
 func newReadTest(t *testing.T, cacheBytes int64, partitions, blocks, valueBytes int) *readTest {
@@ -79,13 +86,26 @@ func (r *readTest) slice(partition int) *layout.Slice {
 	return &s
 }
 
-func (r *readTest) GetRange(_ context.Context, _ string, offset int64, buffer []byte) error {
+func (r *readTest) GetRange(ctx context.Context, _ string, offset int64, buffer []byte) error {
 	if held, _ := r.tier.cache.status(); held > r.budget {
 		r.t.Errorf("the cache holds %d bytes, want at most %d", held, r.budget)
 	}
+	r.requests.Add(1)
 	time.Sleep(readDelay)
+	if r.rate > 0 {
+		blob.NoteProgress(ctx, 0)
+	}
+	for left := len(buffer); r.rate > 0 && left > 0 && ctx.Err() == nil; left -= 32 << 10 {
+		part := min(left, 32<<10)
+		r.mu.Lock()
+		r.freeAt = time.Now().Add(max(0, time.Until(r.freeAt)) + time.Duration(part)*time.Second/time.Duration(r.rate))
+		turn := r.freeAt
+		r.mu.Unlock()
+		time.Sleep(time.Until(turn))
+		blob.NoteProgress(ctx, part)
+	}
 	copy(buffer, r.model.object[offset:])
-	return nil
+	return ctx.Err()
 }
 
 // read reads the block at an offset.

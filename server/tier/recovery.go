@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
 )
@@ -75,7 +76,7 @@ func (t *Tier) ListsAll(ctx context.Context) (bool, error) {
 	listings.SetLimit(concurrentListings)
 	for dir, keys := range wanted {
 		listings.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+			ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 			defer cancel()
 			entries, err := t.config.Store.List(ctx, dir)
 			listed := map[string]bool{}

@@ -139,7 +139,7 @@ func (t *Tier) successorCommands(ctx context.Context, shard record.Shard, s *lay
 	if !s.HasEvents || !errors.Is(lost, blob.ErrNotFound) {
 		return record.Footer{}, lost
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	entries, err := t.config.Store.List(ctx, partitionDir(shard, s.Partition))
 	nonce, found := newestSuccessor(s, entries)

@@ -84,7 +84,7 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 }
 
 func (t *Tier) listPartitions(ctx context.Context, shard record.Shard) (partitions []record.Partition, err error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, requestTimeout)
 	defer cancel()
 	names, err := listObjects(ctx, t.config.Store, shardDir(shard))
 	for _, name := range names {
@@ -97,7 +97,7 @@ func (t *Tier) listPartitions(ctx context.Context, shard record.Shard) (partitio
 
 // sweep deletes a partition's objects that no row names. Only sweepRound may ask for grace.
 func (l *leader) sweep(ctx context.Context, generation uint64, partition record.Partition, withGrace bool) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	orphans, err := l.findOrphans(ctx, generation, partition)
 	if err == nil && withGrace && len(orphans) > 0 && l.hasGrace(partition) {

@@ -39,7 +39,8 @@ import (
 const (
 	// roundInterval is the pause between two searches for due records.
 	roundInterval = time.Second
-	// requestTimeout bounds a small request with its retries, and transferTimeout one for a whole slice.
+	// requestTimeout bounds a small request with its retries, and the time for which a download may make no
+	// progress. transferTimeout is that time for the work that no reader waits for.
 	requestTimeout  = 20 * time.Second
 	transferTimeout = 2 * time.Minute
 

@@ -65,7 +65,7 @@ func (l *leader) uploadRound(generation uint64) error {
 }
 
 // uploadEach uploads a slice of each candidate. Those that are late run beside the others while the node has
-// memory to spare. That needs a success first, because a slow store might let parallel uploads all time out.
+// memory to spare. That needs a success first, so that an outage does not tie up that memory.
 func (l *leader) uploadEach(generation uint64, candidates []candidate, works *atomic.Bool) (failure error) {
 	var extra errgroup.Group
 	defer func() { failure = cmp.Or(failure, extra.Wait()) }()
@@ -247,7 +247,7 @@ func (t *Tier) store(ctx context.Context, key string, b *builder) error {
 	if err := t.owner.checkTrusted(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := t.config.Store.Put(ctx, key, b.object); err != nil {
 		return err

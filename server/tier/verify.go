@@ -115,7 +115,7 @@ func (t *Tier) checkAll(ctx context.Context, objects []Object, quick bool, visit
 
 // check reads an object. With quick, it leaves the records out and returns the commands.
 func (t *Tier) check(ctx context.Context, o *Object, quick bool) (commands record.Footer, err error) {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	for attempt := 0; attempt == 0 || err != nil && attempt < checkAttempts; attempt++ {
 		if quick {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/tests/testcluster"
@@ -40,9 +41,10 @@ type site struct {
 	partitions int32 // of the topic t
 	written    int
 
-	denied   atomic.Value // the method that the store rejects
-	listings atomic.Int64 // of partitions
-	onSlice  func() error // is called before each upload of a slice, unless it is nil
+	denied      atomic.Value // the method that the store rejects
+	listings    atomic.Int64 // of partitions
+	deleteDelay atomic.Int64 // the time.Duration that the deletion of a slice takes
+	onSlice     func() error // is called before each upload of a slice, unless it is nil
 }
 
 func eachSite[T any](t *testing.T, cases map[string]T, test func(*site, T)) {
@@ -211,6 +213,11 @@ func (s siteStore) Put(ctx context.Context, key string, data []byte) error {
 func (s siteStore) Delete(ctx context.Context, key string) error {
 	if s.site.denied.Load() == http.MethodDelete {
 		return os.ErrPermission
+	}
+	if delay := time.Duration(s.site.deleteDelay.Load()); delay > 0 && strings.HasSuffix(key, ".records") {
+		if err := sleep.For(ctx, delay); err != nil {
+			return err
+		}
 	}
 	return s.Store.Delete(ctx, key)
 }
