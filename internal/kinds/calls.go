@@ -113,6 +113,10 @@ const (
 	CallQueueList uint8 = 46
 	// CallQueueCopy asks a shard's leader to append a copy of a record from its own replica (server/queue).
 	CallQueueCopy uint8 = 47
+	// CallQueueProgress asks a shard's leader which records a queue has settled (server/queue).
+	CallQueueProgress uint8 = 110
+	// CallQueueAdopt gives a queue the progress that it has made in the original of a partition (server/queue).
+	CallQueueAdopt uint8 = 111
 
 	// CallBackupStatus asks a node how far its continuous backup is (server/backup).
 	CallBackupStatus uint8 = 38

@@ -66,6 +66,8 @@ var released = map[string]int64{
 	"CallQueueReport":         45,
 	"CallQueueList":           46,
 	"CallQueueCopy":           47,
+	"CallQueueProgress":       110,
+	"CallQueueAdopt":          111,
 	"CallQueueMembers":        37,
 	"CallBackupStatus":        38,
 	"CallClusterInfo":         200,

@@ -42,9 +42,10 @@ func (r *runner) copyGroups(ctx context.Context, topics *survey) ([]GroupStatus,
 type groupCopy struct {
 	name, protocol string
 	copied         map[partitionName]commit
-	missing        []partitionName // The source lacked these of the copied offsets in the last round.
-	hasMoved       bool            // The group may have had members in Stela.
-	err            error           // of the last round
+	configs        map[string]string // of a queue, as they were last copied
+	missing        []partitionName   // The source lacked these of the copied offsets in the last round.
+	hasMoved       bool              // The group may have had members in Stela.
+	err            error             // of the last round
 }
 
 func (g *groupCopy) update(ctx context.Context, l *Link, topics *survey, source, target group) error {
@@ -54,6 +55,9 @@ func (g *groupCopy) update(ctx context.Context, l *Link, topics *survey, source,
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	g.protocol, g.hasMoved = source.protocol, g.hasMoved || target.hasMembers || target.membersUnknown
+	if err := g.copyConfigs(ctx, l, topics, source, target); err != nil {
+		return err
+	}
 	deleted := g.findDeleted(topics, source, target)
 	if err := g.copyOffsets(ctx, l.target, topics, source, target); err != nil || len(deleted) == 0 {
 		return err
@@ -79,8 +83,11 @@ func (g *groupCopy) copyOffsets(ctx context.Context, stela *cluster, topics *sur
 		have, exists := target.offsets[p]
 		previous, seen := g.copied[p]
 		original.offset = source.offsetNear(p, previous.offset)
-		want := commit{min(original.offset, topics.limit(p)), original.metadata}
+		want := source.within(original, topics.limit(p))
 		advanced, rewound := want.offset >= have.offset && (!seen || want != previous), original.offset < previous.offset
+		if target.used[p] && want.offset == have.offset { // Workers that use HTTP have moved, and gone on behind a waiting job.
+			advanced = false
+		}
 		if !target.hasMembers && (!exists || have != want && (advanced || rewound)) {
 			// The source's leader epoch would make Java's consumer wait for ever, or start over.
 			offsets.Add(kadm.Offset{Topic: p.topic, Partition: p.number, At: want.offset, LeaderEpoch: -1, Metadata: want.metadata})

@@ -237,7 +237,7 @@ func TestQueueSkipsNothingWhereTheSourceHasNoPosition(t *testing.T) {
 		}
 		m.runBriefly()
 		m.from.position("workers", "jobs", 1, 1, 1)
-		m.imitate(func(_ kmsg.Request, response kmsg.Response) {
+		m.imitateShareGroups(func(_ kmsg.Request, response kmsg.Response) {
 			if described, ok := response.(*kmsg.DescribeShareGroupOffsetsResponse); ok {
 				jobs := &described.Groups[0].Topics[0]
 				jobs.Partitions = jobs.Partitions[:2]
@@ -266,8 +266,8 @@ func TestPlanNamesShareGroupsAndStreamsGroups(t *testing.T) {
 		plan, err := New(m.config).Plan(m.Context())
 		check(m.T, err)
 		notes := strings.Join(plan.LeftBehind, "\n")
-		for _, want := range []string{"streams group counter", "group.protocol=classic", "configs of share group workers", "share group excluded, which"} {
-			if !strings.Contains(notes, want) || strings.Contains(notes, "unrelated") || !slices.Equal(plan.Groups, []string{"counter", "workers"}) {
+		for _, want := range []string{"streams group counter", "group.protocol=classic", "share group excluded, which"} {
+			if !strings.Contains(notes, want) || strings.Contains(notes, "unrelated") || strings.Contains(notes, "workers") || !slices.Equal(plan.Groups, []string{"counter", "workers"}) {
 				m.Errorf("want %q in the plan %+v", want, plan)
 			}
 		}
@@ -280,7 +280,7 @@ func TestQueueRepeatsNothingIfTheWorkersHaveFinished(t *testing.T) {
 		m.from.create("jobs")
 		m.from.write("jobs", "abcdef")
 		m.from.position("workers", "jobs", 5)
-		m.imitate(func(_ kmsg.Request, response kmsg.Response) {
+		m.imitateShareGroups(func(_ kmsg.Request, response kmsg.Response) {
 			if described, ok := response.(*kmsg.DescribeShareGroupOffsetsResponse); ok {
 				p := &described.Groups[0].Topics[0].Partitions[0]
 				p.StartOffset = min(p.StartOffset, 2)

@@ -213,15 +213,16 @@ func (f groupFacts) compareOffsets(topic string, status *GroupStatus) GroupState
 		want.offset = f.source.offsetNear(p, have.offset)
 		repeats += max(furthest-want.offset, 0)
 		if t.state == Promoted && int(p.number) < len(t.promotedEnds) { // Stela never gets later records.
-			want.offset = min(want.offset, t.promotedEnds[p.number])
+			want = f.source.within(want, t.promotedEnds[p.number])
 		}
 		if copied := t.copied[p.number]; f.source.isQueue() {
-			replays = replays || max(want.offset, furthest) == 0 && have.offset <= copied.start && copied.start < copied.end
+			replays = replays || max(want.offset, furthest) == 0 && want.metadata == "" && have.offset <= copied.start && copied.start < copied.end
 			// A queue passes deleted records by itself.
 			want.offset, have.offset = max(want.offset, copied.start), max(have.offset, copied.start)
 		}
 		status.Behind += max(want.offset-have.offset, 0)
-		behind, ahead = behind || !exists || have != want && have.offset <= want.offset, ahead || have.offset > want.offset
+		isAhead := have.offset > want.offset || have.offset == want.offset && have != want && f.target.used[p]
+		behind, ahead = behind || !exists || have != want && !isAhead, ahead || isAhead
 	}
 	for p := range f.target.offsets {
 		_, exists := f.source.offsets[p]
@@ -244,10 +245,10 @@ func (f groupFacts) compareOffsets(topic string, status *GroupStatus) GroupState
 
 // advice says what a group of the source needs on Stela besides its offsets, or returns "".
 func (g group) advice() string {
-	switch g.protocol {
-	case streamsProtocol:
+	switch {
+	case g.protocol == streamsProtocol:
 		return "Stela has no streams groups; start the application there with group.protocol=classic"
-	case shareProtocol:
+	case g.isQueue() && !g.inStela:
 		return "it becomes a queue with Stela's default configs; change them with 'stela queue alter'"
 	}
 	return ""

@@ -33,6 +33,8 @@ type group struct {
 	// Only a share group has these. See refinePositions.
 	unsettled map[partitionName]int64 // how many records, if the cluster tells
 	furthest  map[partitionName]int64 // The true positions are between the offsets and these.
+	used      map[partitionName]bool  // Its workers have settled records since it was given a position.
+	inStela   bool                    // The source is a Stela too, so the queue's configs fit.
 }
 
 type commit struct {
@@ -178,6 +180,10 @@ func (l *Link) surveySelectedGroups(ctx context.Context, topics *survey, expecte
 		return l.config.Groups.selects(name)
 	}, expected...)
 	l.source.refinePositions(ctx, s.source, topics.source)
+	s.err = cmp.Or(s.err, l.source.markStela(ctx, s.source))
+	for _, g := range slices.AppendSeq(slices.Collect(maps.Values(s.source)), maps.Values(s.target)) {
+		g.dropRedrives(topics)
+	}
 	if s.err == nil {
 		unmatched = l.config.Groups.unmatched(listed)
 	}

@@ -22,6 +22,16 @@ func (m *move) imitate(change edit) {
 	m.config.Source = m.from.client()
 }
 
+// imitateShareGroups is imitate for a source that reports no progress of its share groups, as Kafka.
+func (m *move) imitateShareGroups(change edit) {
+	m.from.imitateWith(func(request kmsg.Request) {
+		if describe, ok := request.(*kmsg.DescribeShareGroupOffsetsRequest); ok {
+			describe.Groups[0].UnknownTags = kmsg.Tags{}
+		}
+	}, change)
+	m.config.Source = m.from.client()
+}
+
 // imitate edits the responses to the clients that are created from now on.
 func (s *side) imitate(change edit) { s.imitateWith(func(kmsg.Request) {}, change) }
 

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"math"
@@ -9,24 +8,28 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/stela-db/stela/internal/placed"
+	"github.com/stela-db/stela/log/record"
 )
 
 // A share group of the source becomes a queue in Stela. The link copies its position in each
-// partition, which is the first unsettled offset, by the rules for a consumer group's offsets.
+// partition, which is the first unsettled offset, by the rules for a consumer group's offsets. Another Stela
+// also reports which later records are settled, and that travels as the offset's metadata.
 
-// fetchPositions asks for each share group by itself, because kadm fails a whole request if one is denied.
+// fetchPositions asks for each share group by itself, so that one that is denied does not fail the others.
 func (c *cluster) fetchPositions(ctx context.Context, names []string) map[string]group {
 	var mu sync.Mutex // guards groups
 	groups := map[string]group{}
 	inParallel(names, func(name string) {
-		described, err := c.admin.DescribeShareGroupOffsets(ctx, name)
-		g := group{offsets: map[partitionName]commit{}, unsettled: map[partitionName]int64{}, furthest: map[partitionName]int64{}, err: cmp.Or(err, described[name].Err)}
-		for _, partitions := range described[name].Offsets {
-			for _, o := range partitions {
-				p := partitionName{o.Topic, o.Partition}
-				if g.offsets[p], g.err = (commit{offset: max(o.StartOffset, 0)}), cmp.Or(g.err, o.Err); min(o.StartOffset, o.Lag) >= 0 {
-					g.unsettled[p] = o.Lag
-				}
+		positions, err := placed.QueuePositions(ctx, c.kafka, name)
+		g := group{offsets: map[partitionName]commit{}, unsettled: map[partitionName]int64{}, furthest: map[partitionName]int64{}, used: map[partitionName]bool{}, err: err}
+		for _, o := range positions {
+			p := partitionName{o.Topic, o.Partition}
+			if g.offsets[p] = (commit{offset: max(o.Start, 0)}); o.Progress != nil {
+				g.setProgress(p, *o.Progress)
+			} else if min(o.Start, o.Lag) >= 0 {
+				g.unsettled[p] = o.Lag
 			}
 		}
 		mu.Lock()
@@ -95,11 +98,55 @@ func (g group) offsetNear(p partitionName, known int64) int64 {
 
 // setPositions creates the queue if necessary.
 func (c *cluster) setPositions(ctx context.Context, name string, positions kadm.Offsets) error {
-	altered, err := c.admin.AlterShareGroupOffsets(ctx, name, positions)
-	for _, partitions := range altered {
-		for _, failure := range partitions {
-			err = cmp.Or(err, failure)
+	all := map[string]map[int32]record.Progress{}
+	for topic, partitions := range positions {
+		all[topic] = map[int32]record.Progress{}
+		for number, o := range partitions {
+			all[topic][number] = commit{o.At, o.Metadata}.progress()
 		}
 	}
-	return err
+	return placed.SetProgress(ctx, c.kafka, name, all)
+}
+
+// setProgress keeps a progress in the metadata of a commit, unless the offset says the same.
+func (g group) setProgress(p partitionName, progress record.Progress) {
+	if progress.Used {
+		g.used[p], progress.Used = true, false
+	}
+	g.offsets[p] = commitOf(progress)
+}
+
+func commitOf(progress record.Progress) commit {
+	if progress.First() == progress.End() && !progress.Redrives {
+		return commit{offset: int64(progress.Cursor)}
+	}
+	return commit{int64(progress.First()), string(progress.Append(nil))}
+}
+
+// progress is for the commit of a queue.
+func (c commit) progress() record.Progress {
+	if progress, err := record.ParseProgress([]byte(c.metadata)); err == nil {
+		return progress
+	}
+	return record.Progress{Cursor: record.Offset(c.offset)}
+}
+
+// within returns as much of a commit as fits a copy that ends at an offset.
+func (g group) within(c commit, end int64) commit {
+	if !g.isQueue() {
+		return commit{min(c.offset, end), c.metadata}
+	}
+	if progress := c.progress(); int64(progress.End()) > end {
+		return commitOf(record.Progress{Cursor: record.Offset(min(c.offset, end)), Redrives: progress.Redrives})
+	}
+	return c
+}
+
+// dropRedrives forgets a queue's position in its dead letters unless those are copied too.
+func (g group) dropRedrives(topics *survey) {
+	for p, c := range g.offsets {
+		if g.isQueue() && topics.named[p.topic] == nil && c.progress().Redrives {
+			delete(g.offsets, p)
+		}
+	}
 }

@@ -79,12 +79,16 @@ func (st *State) Pending() (records int) {
 // Reset forgets all deliveries and begins at a new start. With the zero Start it deletes all rows.
 func (st *State) Reset(start meta.Start) {
 	st.changed, st.wake = st.epoch != 0, true // A new state needs no command: the next leader derives it from the metadata.
+	st.forgetDeliveries()
+	st.epoch, st.cursor, st.totals = start.Epoch, start.Offset, Totals{}
+}
+
+func (st *State) forgetDeliveries() {
 	st.chains = nil
 	for len(st.spans) > 0 {
 		st.settle(st.spans[len(st.spans)-1])
 	}
 	st.dropAhead(0, len(st.ahead))
-	st.epoch, st.cursor, st.totals = start.Epoch, start.Offset, Totals{}
 }
 
 // Advance brings the state up to date with the time, the configs and the first offset that the

@@ -67,8 +67,12 @@ func expectedTopicID(resource *kmsg.IncrementalAlterConfigsRequestResource) (id 
 }
 
 func placementTag(tags *kmsg.Tags) (value []byte, given bool) {
+	return taggedField(tags, record.PlacementTag)
+}
+
+func taggedField(tags *kmsg.Tags, wanted uint32) (value []byte, given bool) {
 	tags.Each(func(tag uint32, v []byte) {
-		if tag == record.PlacementTag {
+		if tag == wanted {
 			value, given = v, true
 		}
 	})

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -15,7 +16,8 @@ import (
 // DescribeShareGroupOffsets (key 90), versions 0 to 1.
 //
 // Behaviour: returns the first offset that a share group has not settled in each partition, or -1
-// where the group has no state. A null list of topics means all of the group's.
+// where the group has no state. A null list of topics means all of the group's. With the tagged field
+// record.ProgressTag in such a group, each partition has its record.Progress in that field.
 //
 // Versions: 1 adds the lag, which counts the unsettled offsets.
 
@@ -28,8 +30,18 @@ func describeShareOffsets(r *request, in *kmsg.DescribeShareGroupOffsetsRequest)
 		}
 		view := r.broker().View()
 		known := view.Group(asked.GroupID)
-		descriptions, err := r.queues().Describe(r.ctx, known)
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
+		if _, tagged := taggedField(&asked.UnknownTags, record.ProgressTag); tagged && asked.Topics == nil {
+			// A node of an earlier release knows no progress, but the offsets.
+			if progress, err := r.queues().Progress(r.ctx, known); !errors.Is(err, apierr.ErrUnsupported) {
+				if g.GroupID, g.ErrorCode, g.ErrorMessage = asked.GroupID, r.groupCode(err), errorMessage(err); !addProgress(r, &g, progress) {
+					return nil
+				}
+				out.Groups = append(out.Groups, g)
+				continue
+			}
+		}
+		descriptions, err := r.queues().Describe(r.ctx, known)
 		if g.GroupID, g.ErrorCode, g.ErrorMessage = asked.GroupID, r.groupCode(err), errorMessage(err); err != nil {
 			out.Groups = append(out.Groups, g)
 			continue
@@ -69,6 +81,24 @@ func describedShareOffsets(r *request, asked *kmsg.DescribeShareGroupOffsetsRequ
 	return topic
 }
 
+// addProgress reports false if the response has no room.
+func addProgress(r *request, g *kmsg.DescribeShareGroupOffsetsResponseGroup, all map[string][]record.Progress) bool {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		topic := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: name, TopicID: r.topicID(name)}
+		for number, progress := range all[name] {
+			p, encoded := kmsg.NewDescribeShareGroupOffsetsResponseGroupTopicPartition(), progress.Append(nil)
+			if !r.reserveResponse(structBytes + len(encoded)) {
+				return false
+			}
+			p.Partition, p.StartOffset, p.LeaderEpoch, p.Lag = int32(number), int64(progress.First()), -1, -1
+			p.UnknownTags.Set(record.ProgressTag, encoded)
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		g.Topics = append(g.Topics, topic)
+	}
+	return true
+}
+
 // topicID returns the id of a topic, which is zero if there is none.
 func (r *request) topicID(name string) record.TopicID {
 	if t := r.broker().View().TopicByName(name); t != nil {
@@ -80,24 +110,31 @@ func (r *request) topicID(name string) record.TopicID {
 // AlterShareGroupOffsets (key 91), version 0.
 //
 // Behaviour: makes a share group without members start again at the given offsets, in all named
-// partitions at once. It creates the group if necessary.
+// partitions at once. It creates the group if necessary. A partition's tagged field record.ProgressTag
+// takes the place of its offset.
 
 func alterShareOffsets(r *request, in *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
-	view, offsets := r.broker().View(), map[*meta.Topic]map[int32]record.Offset{}
+	view, offsets := r.broker().View(), map[*meta.Topic]map[int32]record.Progress{}
 	for _, asked := range in.Topics {
 		topic, t := kmsg.NewAlterShareGroupOffsetsResponseTopic(), view.TopicByName(asked.Topic)
 		topic.Topic, topic.TopicID = asked.Topic, r.topicID(asked.Topic)
 		for _, change := range asked.Partitions {
 			var err error
-			if _, exists := partitionNumber(t, change.Partition); !exists {
+			progress := record.Progress{Cursor: record.Offset(change.StartOffset)}
+			if value, tagged := taggedField(&change.UnknownTags, record.ProgressTag); tagged {
+				progress, err = record.ParseProgress(value)
+			}
+			if err != nil {
+				err = apierr.ErrInvalidRequest
+			} else if _, exists := partitionNumber(t, change.Partition); !exists {
 				err = apierr.ErrUnknownTopicOrPartition
 			} else if change.StartOffset < 0 {
 				err = apierr.ErrOffsetOutOfRange
 			} else if offsets[t] == nil {
-				offsets[t] = map[int32]record.Offset{change.Partition: record.Offset(change.StartOffset)}
+				offsets[t] = map[int32]record.Progress{change.Partition: progress}
 			} else {
-				offsets[t][change.Partition] = record.Offset(change.StartOffset)
+				offsets[t][change.Partition] = progress
 			}
 			p := kmsg.NewAlterShareGroupOffsetsResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.ErrorMessage = change.Partition, r.code(err), errorMessage(err)
@@ -108,7 +145,7 @@ func alterShareOffsets(r *request, in *kmsg.AlterShareGroupOffsetsRequest) kmsg.
 	if len(offsets) == 0 {
 		return out
 	}
-	reset := func() error { return r.queues().Reset(r.ctx, r.caller(), in.GroupID, offsets) }
+	reset := func() error { return r.queues().SetProgress(r.ctx, r.caller(), in.GroupID, offsets) }
 	var err error
 	if slices.ContainsFunc(slices.Collect(maps.Keys(offsets)), func(t *meta.Topic) bool { return !t.Options.Closed }) {
 		err = r.changeQueue(in.GroupID, reset)

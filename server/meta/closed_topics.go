@@ -1,9 +1,12 @@
 package meta
 
 import (
+	"encoding/json"
 	"fmt"
 	"math"
 	"strings"
+
+	"github.com/stela-db/stela/log/record"
 )
 
 // The configs of topics that are copies.
@@ -30,18 +33,27 @@ func validateCopySource(value string) error {
 
 // close suspends the options that would reject, change or expire records. The source has accepted
 // them, perhaps under other configs, and it decides how long they stay.
-func (o *TopicOptions) close() {
-	o.Closed = true
+func (o *TopicOptions) close(source string) {
+	o.Closed, o.Importing = true, strings.HasPrefix(source, "import ")
 	o.RetentionMs, o.RetentionBytes = -1, -1
 	o.MaxMessageBytes, o.MaxRecordBytes = MaxMessageBytes, math.MaxInt32
 	o.TimestampBeforeMs, o.TimestampAfterMs = math.MaxInt64, math.MaxInt64
 	o.LogAppendTime, o.Recompress = false, false
 }
 
+// HasCopied reports whether an offset is one that a link, an import or a restore has kept from its source.
+func (t *Topic) HasCopied(partition int32, offset record.Offset) bool {
+	var origin struct{ Ends []record.Offset }
+	if json.Unmarshal([]byte(t.Configs[KeyCopyOrigin]), &origin) != nil || int(partition) >= len(origin.Ends) {
+		return t.Options.Closed
+	}
+	return offset < origin.Ends[partition]
+}
+
 // WhyClosed tells a client why a closed topic rejects its request, and what to do.
 func (t *Topic) WhyClosed() string {
 	source, step := t.Configs[KeyCopySource], "keep writing to the source until 'stela link promote' has opened it"
-	if strings.HasPrefix(source, "import ") {
+	if t.Options.Importing {
 		step = "wait for the import or restore, or repeat its command if it has stopped"
 	}
 	return fmt.Sprintf("topic %s is closed while it is copied from %q; %s", t.Name, source, step)

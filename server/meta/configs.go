@@ -24,6 +24,7 @@ type TopicOptions struct {
 	EventStore        bool
 	Tags              bool // the types and tags of events are indexed
 	Closed            bool // only placed batches are accepted
+	Importing         bool // It is closed for an import or a restore, so its queues wait.
 	TakesDeadLetters  bool
 	Delays            bool // a queue of the topic obeys the header deliver-at
 	DelaysExpire      bool // such a queue does not hold back retention
@@ -94,7 +95,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		SegmentBytes:       long(keySegmentBytes),
 	}
 	if isClosed(configs) {
-		options.close()
+		options.close(configs[KeyCopySource])
 	}
 	return options
 }

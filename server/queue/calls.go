@@ -34,6 +34,7 @@ func (s *Service) handleCalls() {
 		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus(firstNumbers),
 		kinds.CallQueueLocate: s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
 		kinds.CallQueueReport: s.handleStatus(allNumbers), kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
+		kinds.CallQueueProgress: s.handleProgress, kinds.CallQueueAdopt: s.handleAdopt,
 	}
 	for kind, handle := range s.handlers {
 		rpc.Handle(s.config.Transport, kind, func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
@@ -64,7 +65,8 @@ func (s *Service) serve(ctx context.Context, shard broker.CoordinatorShard, hand
 func (s *Service) call(ctx context.Context, shard broker.CoordinatorShard, kind uint8, request rpc.Writer) (response *rpc.Reader, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.broker.Stretch(callTimeout))
 	defer cancel()
-	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueNotes && kind != kinds.CallQueueRevive && kind != kinds.CallQueueCancel && kind != kinds.CallQueueCopy
+	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueNotes && kind != kinds.CallQueueRevive && kind != kinds.CallQueueCancel &&
+		kind != kinds.CallQueueCopy && kind != kinds.CallQueueAdopt
 	err = rpc.CallLeader(ctx, shard, readOnly, func(node int32) (err error) {
 		response, err = s.callNode(ctx, node, shard, kind, request)
 		return err

@@ -158,6 +158,10 @@ func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first 
 	for i := 0; i < len(f.Partitions) && request.MaxRecords > 0 && ctx.Err() == nil; i++ {
 		d := Delivered{Partition: f.Partitions[(start+i)%len(f.Partitions)]}
 		d.commit, d.Err = s.use(ctx, f.Group, d.Partition, func(a *active) (err error) {
+			if a.partition.Topic().Options.Importing { // A restore says last which of the jobs are finished.
+				result.retry = sooner(result.retry, retryPause)
+				return nil
+			}
 			result.reader.begin(a, min(request.MaxBytes, min(request.MaxRecords, a.options.MaxLocks)*a.recordBytes))
 			request.Crowded = a.leadership.pending.Load() >= maxShardPending
 			d.Delivery, err = a.state.Acquire(&result.reader, &request)

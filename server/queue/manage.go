@@ -123,6 +123,11 @@ func (s *Service) checkIdle(ctx context.Context, name string) error {
 // Reset makes a queue without members forget its deliveries in some partitions, and start at the
 // given offsets. It creates the queue if necessary.
 func (s *Service) Reset(ctx context.Context, by Caller, name string, offsets map[*meta.Topic]map[int32]record.Offset) error {
+	return s.reset(ctx, by, name, offsets, nil)
+}
+
+// reset also takes the topics in which the offsets are those of the queue's redrives.
+func (s *Service) reset(ctx context.Context, by Caller, name string, offsets map[*meta.Topic]map[int32]record.Offset, letters map[*meta.Topic]bool) error {
 	if err := s.CheckName(ctx, name); err != nil {
 		return err
 	}
@@ -146,7 +151,7 @@ func (s *Service) Reset(ctx context.Context, by Caller, name string, offsets map
 		for partition, offset := range reset {
 			reset[partition] = min(offset, ends[partition])
 		}
-		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Guest: !s.mayRestrict(by, topic), Offsets: others, Reset: reset})
+		change.Start = append(change.Start, meta.QueueStart{Topic: topic.ID, Redrive: letters[topic], Guest: !s.mayRestrict(by, topic), Offsets: others, Reset: reset})
 	}
 	return s.alter(ctx, change)
 }

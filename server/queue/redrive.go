@@ -167,7 +167,7 @@ func (s *Service) readLetters(g *meta.Group, messages []Message, acks []Acknowle
 		}
 		if l.source == nil {
 			result.Problem = fmt.Sprintf("the queue does not consume topic %.249q; add the topic to it, and redrive again", header(headerTopic))
-		} else if m.Timestamp < topic.Created.UnixMilli() || int(number) >= len(topic.Partitions) {
+		} else if m.Timestamp < topic.Created.UnixMilli() && (l.hasCopy() || !topic.HasCopied(int32(number), l.offset)) || int(number) >= len(topic.Partitions) {
 			l.revival = delivery.Gone // The offset is one of a deleted topic with the same name.
 		} else if place := (Receipt{Partition: l.source.ID(), Offset: l.offset}); seen[place] {
 			result.Skipped++
