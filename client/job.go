@@ -16,8 +16,8 @@ const (
 	dueHeader   = "deliver-at"
 )
 
-// JobTopic describes a topic whose records expire after the retention, whether or not a queue has settled
-// them. A retention of 0 stands for the cluster's default, and a negative one for no limit.
+// JobTopic describes a topic whose records expire after the retention, once the queues that hold it back
+// have settled them. A retention of 0 stands for the cluster's default, and a negative one for no limit.
 func JobTopic(name string, partitions int32, retention time.Duration) Topic {
 	topic := Topic{Name: name, Partitions: partitions, Configs: map[string]string{"cleanup.policy": "delete"}}
 	if retention > 0 {

@@ -37,8 +37,8 @@ type Message struct {
 	// Alone marks an attempt of a message that may have crashed a worker. If other messages
 	// are processed beside it, they may fail with it.
 	Alone bool
-	// Transaction is "committed", "open" or "aborted" for a record that was written in one. A queue with
-	// share.isolation.level=read_committed delivers only the first kind.
+	// Transaction is "committed", "open" or "aborted" for a record that was written in one. Only a queue with
+	// share.isolation.level=read_uncommitted delivers the last two kinds.
 	Transaction string
 
 	spare bool // Although it is alone, the queue forgives a lost lock that was renewed or taken by a busy worker.

@@ -16,7 +16,8 @@ func IsUnknownQueue(err error) bool {
 }
 
 // QueueConfig describes a queue to Declare. What it leaves out stays as it is. By default a new queue
-// backs off for a second, obeys delays, and keeps failed messages in the topic "dlq." plus its name.
+// backs off for a second, obeys delays, skips aborted transactions, holds back retention, and keeps failed
+// messages in the topic "dlq." plus its name. If the user may not create such a queue, the error names the ACLs to add.
 type QueueConfig struct {
 	Topics []string // which must exist
 	// From is where the queue starts in the topics that are new to it: "earliest", "latest", a time of

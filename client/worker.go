@@ -57,8 +57,9 @@ type WorkerConfig struct {
 	// By default there is no limit. The worker logs a handler that runs for longer than the queue's lock duration.
 	HandlerTimeout time.Duration
 
-	// The next three change the queue for all its workers, and need the permission AlterConfigs. If they
-	// are zero, an existing queue stays as it is, and a new one gets the defaults of QueueConfig.
+	// The next four change the queue for all its workers, and need the permission AlterConfigs unless they
+	// only decline a default. If they are zero, an existing queue stays as it is, and a new one gets the
+	// defaults of QueueConfig.
 
 	// Backoff is the wait before the first retry, which doubles with each further one, or NoBackoff.
 	Backoff time.Duration
@@ -66,6 +67,8 @@ type WorkerConfig struct {
 	MaxBackoff time.Duration
 	// DeadLetters is as in QueueConfig.
 	DeadLetters string
+	// NoRetentionHold lets retention and compaction remove jobs that are not settled. It sets share.retention.hold.enable=false.
+	NoRetentionHold bool
 }
 
 // NoBackoff is the Backoff of a queue that retries at once.
@@ -81,6 +84,9 @@ func (q *Queue) declareFor(ctx context.Context, config WorkerConfig) error {
 	}
 	if config.MaxBackoff > 0 {
 		configs["share.retry.backoff.max.ms"] = wholeMilliseconds(config.MaxBackoff)
+	}
+	if config.NoRetentionHold {
+		configs["share.retention.hold.enable"] = "false"
 	}
 	warnings, err := q.Declare(ctx, QueueConfig{Topics: []string{config.Topic}, Configs: configs, DeadLetters: config.DeadLetters})
 	for _, warning := range warnings {

@@ -33,11 +33,11 @@ func TestQueueSingleMessages(t *testing.T) {
 func TestCommandsNameTheMessagesThatTheyDiscard(t *testing.T) {
 	runQueueSteps(t, startQueueNode(t), []queueStep{
 		{line: "produce mail", stdin: "a\nb\nc\nd\n"},
-		{line: "queue create q -t mail --dead-letters dlq.q"},
+		{line: "queue create q -t mail --dead-letters dlq.q --hold-retention=false"},
 		{line: "queue receive q -n 1"},
 		{line: "topic trim mail --before 1 --dry-run", want: `1 +1\n$`},
 		{line: "topic trim mail --before 3 --dry-run", want: `queue q loses up to 2 `},
-		{line: "queue create held -t mail --hold-retention"},
+		{line: "queue create held -t mail"},
 		{line: "topic alter mail -c retention.ms=3600000", want: `changed\nwarning: [^\n]* queue q;[^\n]*\n$`},
 		{line: "queue reset q --to end", want: `queue q has dropped up to 3 `},
 		{line: "queue reset q --to start", want: `earliest\n$`},

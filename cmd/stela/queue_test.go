@@ -154,7 +154,7 @@ func TestProduceWithDelay(t *testing.T) {
 	runQueueSteps(t, startQueueNode(t), []queueStep{
 		{line: "queue create other -t news --delays"},
 		{line: "produce mail --delay 1h", stdin: "lost\n", status: 1, want: `topic mail has none; create one`},
-		{line: "queue create q -t mail --delays=false"},
+		{line: "queue create q -t mail --delays=false --hold-retention=false"},
 		{line: "produce mail --delay 1h", stdin: "lost\n", status: 1, want: `'stela queue alter q --delays'`},
 		{line: "queue alter q --delays"},
 		{line: "produce mail --delay 1h", stdin: "later\n", want: `^$`},

@@ -88,6 +88,9 @@ func adviseOnSpace(nodes []Report) string {
 	if i := slices.IndexFunc(nodes, func(n Report) bool { return n.TierProblem != "" }); i >= 0 {
 		return fmt.Sprintf("Enlarge the disk, or repair the tier, of which node %d reports: %s.", nodes[i].Node, nodes[i].TierProblem)
 	}
+	if i := slices.IndexFunc(nodes, func(n Report) bool { return n.HeldRecords != "" }); i >= 0 {
+		return freeSpace + " Retention is waiting for " + nodes[i].HeldRecords + "."
+	}
 	return freeSpace
 }
 
@@ -148,6 +151,9 @@ var nodeChecks = []struct {
 	{"tier-hazard", func(n *Report, _ *observations) string {
 		return when(n.TierHazard != "", "reports that "+n.TierHazard)
 	}, "Change the settings of the tier's bucket. The nodes read them every minute."},
+	{"queue-holds-records", func(n *Report, _ *observations) string {
+		return when(n.HeldRecords != "", "keeps records beyond their retention for "+n.HeldRecords)
+	}, "Start or add workers before the disks fill up, or delete a queue that is not needed. If the jobs are delayed on purpose, raise the topic's retention."},
 	{"tier-flags-differ", func(n *Report, o *observations) string {
 		return o.describeOddFlag(n, "--tier", func(r *Report) string { return r.unclaimedTier })
 	}, "Start all nodes with the same --tier before you tier a topic."},

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -51,6 +53,7 @@ type Report struct {
 	TierProblem          string
 	TierHazard           string
 	TierUnchecked        string
+	HeldRecords          string // which queues keep records beyond their retention
 	metrics.Traffic
 
 	distances   distances
@@ -73,6 +76,7 @@ type Report struct {
 //	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
 //	          the tier's location unless the cluster has claimed one, the distances; releases before 0.6 omit these
 //	          the state of its certificate; releases before 0.7 omit it
+//	          the queues that keep records beyond their retention; releases before 0.8 omit them
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -117,7 +121,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	doubt := readText(r)
 	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
 	report.unclaimedTier, report.distances = readText(r), readDistances(r)
-	report.certificate = readCertificateState(r)
+	report.certificate, report.HeldRecords = readCertificateState(r), readText(r)
 	if report.BackupAge > 0 {
 		location, retention := a.config.BackupSettings(ctx, a.config.Transport, node)
 		report.backupLocation, report.backupRetention = location, when(retention > 0, retention.String())
@@ -159,5 +163,18 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	writeTexts(w, tier.Unchecked, when(a.broker.View().TierID() == "", a.config.TierLocation))
 	a.ownDistances().write(w)
 	certificate.write(w)
+	writeTexts(w, a.describeHolds())
 	return nil
+}
+
+// maxNamedHolds keeps a report short when the workers of many queues are down.
+const maxNamedHolds = 5
+
+func (a *Admin) describeHolds() string {
+	var names []string
+	holds := a.broker.Holds()
+	for _, hold := range holds[:min(len(holds), maxNamedHolds)] {
+		names = append(names, fmt.Sprintf("queue %q in topic %s", hold.Queue, hold.Topic))
+	}
+	return strings.Join(names, ", ") + when(len(holds) > maxNamedHolds, fmt.Sprintf(" and %d more", len(holds)-maxNamedHolds))
 }

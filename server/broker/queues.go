@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
@@ -51,6 +52,9 @@ func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time)
 	}
 	return delivery.CheckDelay(r, timestamp, now.UnixMilli(), retention)
 }
+
+// Holds returns the queues that keep overdue records in the partitions that this node leads.
+func (b *Broker) Holds() []cleaner.Hold { return b.cleaner.Holds() }
 
 // Changes gets a value after the metadata has changed, and after this node has begun or ceased to
 // lead a shard. It is for one receiver.

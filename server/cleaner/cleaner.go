@@ -155,13 +155,15 @@ type Cleaner struct {
 	cancel         context.CancelFunc
 	done           sync.WaitGroup
 
-	deletions atomic.Uint64 // of the view that was last looked at
+	deletions atomic.Uint64          // of the view that was last looked at
+	holds     atomic.Pointer[[]Hold] // foundHolds at the end of the last pass
 
 	// The fields below belong to the goroutine.
 
 	retention          map[record.Partition]*retentionState
 	countedRuns        int                       // how many runs retention has added up, which tests bound
 	postponed          map[record.Partition]bool // partitions that were changing in the last pass
+	foundHolds         map[Hold]bool             // by the last pass and its retries
 	nextProducerExpiry time.Time                 // when idle producers are looked for next
 
 	events             eventSummaries

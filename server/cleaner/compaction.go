@@ -73,7 +73,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	dirty := max(start, compacted.Through)
 	stable, aborted, err := w.Transactions(partition, start, end)
 	if err == nil {
-		stable, err = stopAtHeld(w.config.Index, w.config.View(), partition, stable)
+		stable, err = stopAtHeld(w.config.Index, w.config.View(), partition, stable, nil)
 	}
 	if err != nil {
 		return err

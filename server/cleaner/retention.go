@@ -74,6 +74,7 @@ type expiry struct {
 
 // applyRetention removes the records that their topics do not retain any more.
 func (c *Cleaner) applyRetention() {
+	c.foundHolds = c.findCompactionHolds()
 	c.retention = c.retain(func(record.Partition) bool { return true })
 }
 
@@ -86,6 +87,7 @@ func (c *Cleaner) retryRetention() {
 // retain applies retention to the chosen partitions that this node leads, and returns their states.
 func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partition]*retentionState {
 	defer c.beginWork()()
+	defer c.publishHolds()
 	states := map[record.Partition]*retentionState{}
 	c.postponed = map[record.Partition]bool{}
 	led := map[record.Shard]Shard{}
@@ -145,7 +147,7 @@ func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
 		var err error
 		e.Offset, err = c.stopAtUndated(s, e.Partition, max(e.old, e.bySize), e.Offset)
 		c.logUnlessNotLeader("retention failed", s, err)
-		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset); e.Offset <= e.old {
+		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset, c.foundHolds); e.Offset <= e.old {
 			c.logUnlessNotLeader("retention failed", s, err)
 			continue
 		}

@@ -211,7 +211,9 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 func (st *State) scan(log Log, stored *Stored, room int) error {
 	batch := stored.Batch
 	if batch.IsControl() || stored.Aborted {
-		st.moveCursor(batch.LastOffset() + 1)
+		if st.moveCursor(batch.LastOffset() + 1); st.options.HoldsRetention { // Retention goes by the stored cursor.
+			st.storeWithin(maxUnstoredSkip)
+		}
 		return nil
 	}
 	end := min(batch.LastOffset()+1, st.cursor+record.Offset(room))

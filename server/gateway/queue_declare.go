@@ -43,8 +43,17 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 	}
 	status, createsTopic := fasthttp.StatusOK, body.DeadLetters != nil
 	if !d.Before.IsQueue {
-		status = fasthttp.StatusCreated
-		createsTopic = s.config.Queues.AddDefaults(s.callerOf(r), d) || createsTopic
+		choseTopic, err := s.config.Queues.AddDefaults(s.callerOf(r), d)
+		if err != nil {
+			return err
+		}
+		status, createsTopic = fasthttp.StatusCreated, createsTopic || choseTopic
+	} else if d.NeedsAlterConfigs() {
+		if err := s.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
+			return err
+		}
+	} else if !s.allows(r, access.AlterConfigs, groupOf(r)) {
+		clear(d.Configs) // The queue is already what the worker asks for.
 	}
 	if err := s.configureQueue(r, d, body.Topics, createsTopic); isMissingDeadLetterTopic(err) {
 		return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
@@ -63,9 +72,6 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 	if err != nil {
 		return changeProblem(err)
 	}
-	for _, warning := range d.Warnings { // The worker may have no logger.
-		s.logger.Warn("a new queue lacks a default", "queue", d.Name, "warning", warning)
-	}
 	ignored := s.ignoredConfigs(r, meta.ResourceGroup, groupOf(r))
 	delete(ignored, meta.KeyBackoff) // queueWarnings says the same, and names the topic.
 	if d.Configs[meta.KeyDeadLetterCopy] == nil {
@@ -83,9 +89,6 @@ func (s *Server) parseDeclaration(r *httpserver.Request, body *queueChange) (*qu
 		return nil, badRequest("a new queue and from need topics; send JSON such as %s", queueExample)
 	}
 	topics, err := s.readableTopics(r, body.Topics...)
-	if err == nil && (len(body.Configs) > 0 || body.DeadLetters != nil) {
-		err = s.checkClient(r, access.AlterConfigs, groupOf(r))
-	}
 	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
 		return nil, err
 	}
@@ -145,14 +148,14 @@ func isMissingDeadLetterTopic(err error) bool {
 	return err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic)
 }
 
-func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) []string {
-	view, warnings := s.config.Broker.View(), d.Warnings
+func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) (warnings []string) {
+	view := s.config.Broker.View()
 	g := view.Group(d.Name)
 	for _, topic := range view.TopicsOf(g) {
 		if !s.allows(r, access.Read, topicNamed(topic.Name)) {
 			continue
 		}
-		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.GuestWarnings(g, topic))
+		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.Warnings(g, topic))
 		if former := d.Before.FormerSubscription(topic.ID); former != nil && !former.Redrive {
 			warnings = append(warnings, fmt.Sprintf("in topic %s, the queue continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'", topic.Name))
 		}

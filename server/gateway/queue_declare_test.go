@@ -22,15 +22,16 @@ func TestDefaultsOfNewQueues(t *testing.T) {
 			{"a_b", jobs, none, `"deadLetterTopic":"dlq.a_b-`},
 			{"mail%20out", jobs, none, `"deadLetterTopic":"dlq.mail-out-`},
 			{strings.Repeat("q", 255), jobs, none, `"deadLetterTopic":"dlq.qqq`},
-			{"taken", jobs, "dlq.taken has another use", `backoff.ms","value":"1000"`},
+			{"patient", jobs, none, `backoff.ms","value":"1000"`},
 			{"events", `{"topics":["people"]}`, none, `copy.record.enable","value":"false"`},
 			{"quick", `{"topics":["jobs"],"configs":{"share.retry.backoff.max.ms":50}}`, none, `backoff.ms","value":"50"`},
-			{"holding", `{"topics":["held"],"configs":{"share.retention.hold.enable":true}}`, none, `delays.enable","value":"true"`},
-			{"second", `{"topics":["held"]}`, "would limit the delays", `delays.enable","value":"false"`},
+			{"holding", `{"topics":["held"]}`, none, `hold.enable","value":"true"`},
+			{"second", `{"topics":["held"],"configs":{` + noHold + `}}`, none, `delays.enable","value":"true"`},
 		} {
 			n.says(test.warning, 201, "PUT", "/v1/queues/"+test.queue, test.body)
 			n.says(test.shows, 200, "GET", "/v1/queues/"+test.queue, "")
 		}
+		n.says("dlq.taken has another use", 400, "PUT", "/v1/queues/taken", jobs)
 
 		for _, wrong := range []string{`"deadLetters":""`, `"deadLetters":"q"`, `"configs":{"share.x":1}`, `"deadLetters":"dlq.q","configs":{"errors.deadletterqueue.topic.name":null}`} {
 			n.call(400, "PUT", queuePath, `{"topics":["jobs"],`+wrong+`}`)
@@ -79,27 +80,18 @@ func TestDefaultsExtendNoRights(t *testing.T) {
 		n.addUser(n.ops.user, n.ops.password)
 		n.as(n.admin, 201, "POST", "/v1/topics", `{"name":"jobs"}`)
 		n.allow(acl("ops", "jobs", kadm.OpRead))
-		declare := func(queue string, status int, warns bool) {
-			t.Helper()
-			if text := n.as(n.ops, status, "PUT", "/v1/queues/"+queue, `{"topics":["jobs"]}`); strings.Contains(text, "drops the jobs") != warns {
-				t.Errorf("queue %s: %s", queue, text)
-			}
-		}
+		n.allow(acl("ops", "jobs", kadm.OpAlterConfigs))
 		n.allow(routeAccess{group: "*", operation: kadm.OpRead}.acl("ops"))
-		declare("a", 201, true)
-		declare("a", 200, false)
-		if text := n.as(n.admin, 200, "GET", "/v1/queues/a", ""); strings.Count(text, `"default":false`) != 1 || !strings.Contains(text, `backoff.ms","value":"1000"`) {
-			t.Errorf("the queue should only back off: %s", text)
-		}
 		n.allow(routeAccess{group: "*", operation: kadm.OpAlterConfigs}.acl("ops"))
 		n.allow(acl("ops", "dlq.b", kadm.OpRead))
 		n.allow(acl("ops", "dlq.b", kadm.OpWrite))
-		declare("b", 201, true)
+		n.contains(n.as(n.ops, 403, "PUT", "/v1/queues/b", `{"topics":["jobs"]}`), "ops create --topic dlq.b")
+		n.as(n.ops, 201, "PUT", "/v1/queues/b", `{"topics":["jobs"],"configs":{`+noLetters+`}}`)
 		n.as(n.ops, 403, "PUT", "/v1/queues/b", `{"deadLetters":"dlq.b"}`)
 		n.as(n.admin, 404, "GET", "/v1/topics/dlq.b", "")
 		n.allow(acl("ops", "dlq.c", kadm.OpRead))
 		n.allow(acl("ops", "dlq.c", kadm.OpCreate))
-		declare("c", 201, false)
+		n.as(n.ops, 201, "PUT", "/v1/queues/c", `{"topics":["jobs"]}`)
 
 		n.as(n.admin, 201, "PUT", "/v1/queues/d", `{"topics":["jobs"]}`)
 		for _, value := range []string{`"dlq.d"`, `""`, `null`} {

@@ -13,7 +13,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-const strictQueue = `{"topics":["salaries"],"configs":{"share.delays.enable":true,"share.key.order.enable":true}}`
+// readersConfigs decline the defaults for which a reader of the topic lacks the permissions.
+const readersConfigs = noLetters + "," + noHold
+
+const strictQueue = `{"topics":["salaries"],"configs":{` + readersConfigs + `,"share.delays.enable":true,"share.key.order.enable":true}}`
 
 // withReader runs a node on which ops owns the topic salaries, which has one record. The worker may
 // read that topic, and configure any group.
@@ -63,9 +66,11 @@ func (n *queueUsers) rejections(user who) (texts []string) {
 func TestReadersQueueRestrictsNothing(t *testing.T) {
 	const configsOnly = `{"configs":{"share.delays.enable":true,"share.key.order.enable":true}}`
 	for name, create := range map[string]func(*queueUsers){
-		"with the defaults": func(n *queueUsers) { n.as(n.worker, 201, "PUT", queuePath, `{"topics":["salaries"]}`) },
+		"with the defaults": func(n *queueUsers) {
+			n.as(n.worker, 201, "PUT", queuePath, `{"topics":["salaries"],"configs":{`+readersConfigs+`}}`)
+		},
 		"without delays": func(n *queueUsers) {
-			n.as(n.worker, 201, "PUT", queuePath, `{"topics":["salaries"],"configs":{"share.delays.enable":false}}`)
+			n.as(n.worker, 201, "PUT", queuePath, `{"topics":["salaries"],"configs":{`+readersConfigs+`,"share.delays.enable":false}}`)
 		},
 		"with order per key": func(n *queueUsers) {
 			if text := n.as(n.worker, 201, "PUT", queuePath, strictQueue); strings.Count(text, "AlterConfigs on topic salaries") != 2 {

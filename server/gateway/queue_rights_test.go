@@ -55,7 +55,7 @@ func (n *queueUsers) join(queue string) int16 {
 }
 
 func withLetters(topic, target string) string {
-	return fmt.Sprintf(`{"topics":[%q],"configs":{"errors.deadletterqueue.topic.name":%q,"errors.deadletterqueue.copy.record.enable":true}}`, topic, target)
+	return fmt.Sprintf(`{"topics":[%q],"configs":{"errors.deadletterqueue.topic.name":%q,"errors.deadletterqueue.copy.record.enable":true,%s}}`, topic, target, noHold)
 }
 
 func TestQueuesExtendNoRights(t *testing.T) {
@@ -79,7 +79,7 @@ func TestQueuesExtendNoRights(t *testing.T) {
 		n.writeToForeignLetters()
 		n.revokeAfterDeadLetters()
 
-		const hold = `{"topics":["ops"],"configs":{"share.retention.hold.enable":true}}`
+		const hold = `{"topics":["ops"],"configs":{"share.retention.hold.enable":true,` + noLetters + `}}`
 		n.as(n.ops, 403, "PUT", "/v1/queues/held", hold)
 		n.allow(acl("ops", "ops", kadm.OpAlterConfigs))
 		n.as(n.ops, 201, "PUT", "/v1/queues/held", hold)

@@ -60,7 +60,7 @@ func TestWrongRequestsToQueues(t *testing.T) {
 		n.createTopic("dlq.own", 1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 		n.says("choose another one", 400, "PUT", queuePath, `{"topics":["dlq.own"],"configs":{"errors.deadletterqueue.topic.name":"dlq.own"}}`)
 
-		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"errors.deadletterqueue.topic.name":""}}`)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{`+noLetters+`,`+noHold+`}}`)
 		const delayed = "/v1/topics/jobs/records?header=deliver-at="
 		n.says("raise retention.ms", 422, "POST", delayed+time.Now().Add(2*time.Hour).UTC().Format(time.RFC3339), "a")
 		n.says("use a time like", 422, "POST", delayed+"5m", "a")

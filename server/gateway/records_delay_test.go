@@ -15,7 +15,7 @@ func TestDelayBeyondRetentionBeforeAnyQueue(t *testing.T) {
 		n.createTopic("jobs", 1, map[string]*string{"retention.ms": new("86400000")})
 		send(201, time.Hour)
 		send(422, 48*time.Hour)
-		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.retention.hold.enable":true}}`)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"]}`)
 		send(201, 48*time.Hour)
 		n.says(`"backlog":2`, 200, "GET", queuePath, "")
 	})

@@ -88,7 +88,7 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 		Reset:      reset, LockDuration: milliseconds(value(keyLockDuration)),
 		MaxLocks: int(parseLong(value(keyMaxLocks), 0)), DeliveryLimit: int(parseLong(value(keyDeliveryLimit), 0)),
 		Backoff: milliseconds(value(KeyBackoff)), MaxBackoff: milliseconds(value(KeyMaxBackoff)),
-		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(KeyDelays), KeyOrder: isOn(KeyKeyOrder),
+		ReadCommitted: value(KeyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(KeyDelays), KeyOrder: isOn(KeyKeyOrder),
 		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy), HoldsRetention: isOn(KeyHoldRetention),
 		CopiesEvents: isOn(KeyCopyErasable), SparesCompacted: strings.EqualFold(value(KeyCopyErasable), "false"),
 	}

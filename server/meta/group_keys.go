@@ -16,6 +16,7 @@ const (
 	KeyOffsetReset     = "share.auto.offset.reset"
 	KeyHoldRetention   = "share.retention.hold.enable"
 	KeyDelays          = "share.delays.enable"
+	KeyIsolation       = "share.isolation.level"
 	KeyKeyOrder        = "share.key.order.enable"
 	KeyMaxBackoff      = "share.retry.backoff.max.ms"
 	KeyBackoff         = "share.retry.backoff.ms"
@@ -25,7 +26,6 @@ const (
 	keyDeliveryLimit     = "share.delivery.count.limit"
 	keyEventTypes        = "share.event.types"
 	keyShareHeartbeat    = "share.heartbeat.interval.ms"
-	keyIsolation         = "share.isolation.level"
 	keyMaxLocks          = "share.partition.max.record.locks"
 	keyLockDuration      = "share.record.lock.duration.ms"
 	keyRenew             = "share.renew.acknowledge.enable"
@@ -90,7 +90,7 @@ func GroupKeys() []ConfigKey {
 			Documentation: "How often the members of a share group send heartbeats.",
 		},
 		{
-			Name: keyIsolation, Type: TypeString, Default: "read_uncommitted", check: oneOf("read_committed", "read_uncommitted"),
+			Name: KeyIsolation, Type: TypeString, Default: "read_uncommitted", check: oneOf("read_committed", "read_uncommitted"),
 			Documentation: "With read_committed, the queue waits for transactions to end and skips the aborted ones.",
 		},
 		{Name: KeyKeyOrder, Type: TypeBoolean, Default: "false", Documentation: "Whether a record waits until the previous one of its key is settled."},

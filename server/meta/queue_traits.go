@@ -56,6 +56,11 @@ func (v *View) hasQueue(topic record.TopicID, trait queueTrait) bool {
 	return false
 }
 
+// RemovesRecords reports whether a topic has a retention or is compacted.
+func (o *TopicOptions) RemovesRecords() bool {
+	return !o.EventStore && (o.Compact || o.Delete && (o.RetentionMs >= 0 || o.RetentionBytes >= 0))
+}
+
 // HoldingQueues yields the names of the queues that hold back the retention of a topic.
 func (v *View) HoldingQueues(topic record.TopicID) iter.Seq[string] {
 	return v.queuesWith(topic, holds)
@@ -74,9 +79,6 @@ func (v *View) DelayingQueue(topic record.TopicID) string {
 
 // QueueWarnings says how the configs of one of a queue's topics can cost it records.
 func (v *View) QueueWarnings(g *Group, t *Topic) (warnings []string) {
-	if t.Options.Compact && !t.Options.EventStore && !g.Options.HoldsRetention {
-		warnings = append(warnings, fmt.Sprintf("topic %s is compacted, which also removes messages that are not settled; set %s=true to keep them", t.Name, KeyHoldRetention))
-	}
 	if g.Options.outlastsRetention(t) {
 		warnings = append(warnings, fmt.Sprintf("the back-off adds up to %v, so the retention of topic %s removes a failing job without a dead letter; %s", g.Options.totalBackoff(), t.Name, backoffAdvice))
 	}

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -20,9 +19,6 @@ type Declaration struct {
 	Before  *meta.Group
 	Topics  []*meta.Topic
 	Configs map[string]*string // A nil value removes its config.
-
-	// Warnings say which defaults the queue does not get, and what to do about it.
-	Warnings []string
 }
 
 // Value returns what is set for a config after the declaration, or "".
@@ -36,6 +32,8 @@ func (d *Declaration) Value(name string) string {
 	}
 	return strings.TrimSpace(*value)
 }
+
+func (d *Declaration) isOn(name string) bool { return strings.EqualFold(d.Value(name), "true") }
 
 // isOpen reports whether neither the request nor an earlier one has decided on a config.
 func (d *Declaration) isOpen(name string) bool {
@@ -53,64 +51,70 @@ func (d *Declaration) SetDeadLetters(topic string, copies bool) {
 	}
 }
 
-// AddDefaults makes a new queue back off, obey delays and keep its failed jobs, as far as the caller
-// could ask for that. It reports whether it has chosen a dead-letter topic, which may not exist yet.
-func (s *Service) AddDefaults(by Caller, d *Declaration) bool {
-	if d.isOpen(meta.KeyBackoff) { // It concerns only the queue's own workers, so it needs no permission.
-		backoff := defaultBackoffMs
-		if most, err := strconv.Atoi(d.Value(meta.KeyMaxBackoff)); err == nil {
-			backoff = min(backoff, most)
+// NeedsAlterConfigs reports whether the declaration does more to the configs than decline defaults that the
+// group does not have. Any worker may do that, and repeat it at each start.
+func (d *Declaration) NeedsAlterConfigs() bool {
+	o := &d.Before.Options
+	waivers := map[string]struct {
+		value   string
+		applies bool
+	}{
+		meta.KeyBackoff:         {"0", o.Backoff == 0},
+		meta.KeyDeadLetterTopic: {"", o.DeadLetterTopic == ""},
+		meta.KeyDelays:          {"false", !o.Delays},
+		meta.KeyHoldRetention:   {"false", !o.HoldsRetention},
+		meta.KeyIsolation:       {"read_uncommitted", !o.ReadCommitted},
+	}
+	for name := range d.Configs {
+		if waiver := waivers[name]; !waiver.applies || !strings.EqualFold(d.Value(name), waiver.value) {
+			return true
 		}
-		d.Configs[meta.KeyBackoff] = new(strconv.Itoa(backoff))
 	}
-	if d.isOpen(meta.KeyDelays) {
-		if cause := s.againstDelays(by, d); cause != "" {
-			d.Warnings = append(d.Warnings, "the new queue delivers delayed jobs at once, because "+cause+"; see 'stela queue alter --delays'")
-		} else {
-			d.Configs[meta.KeyDelays] = new("true")
-		}
-	}
-	if !d.isOpen(meta.KeyDeadLetterTopic) {
-		return false
-	}
-	topic := s.broker.View().DefaultDeadLetterTopic(d.Name)
-	if cause := s.againstDeadLetters(by, d, topic); cause != "" {
-		d.Warnings = append(d.Warnings, "the new queue drops the jobs that it gives up, because "+cause+"; keep them with 'stela queue alter --dead-letters TOPIC'")
-		return false
-	}
-	// A copy would outlive an erasure or a tombstone, and such topics take none back in a redrive.
-	copies := !slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.EventStore || t.Options.Compact })
-	if copies && d.isOpen(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable) && s.broker.View().Supports(meta.SelectiveCopies) {
-		d.Configs[meta.KeyCopyErasable] = new("false") // Such a topic may be added or converted later.
-	}
-	d.SetDeadLetters(topic, copies)
-	return true
+	return false
 }
 
-// againstDelays returns why a new queue does not obey delays, which makes its topics check them.
-func (s *Service) againstDelays(by Caller, d *Declaration) string {
-	if !s.allows(by, access.AlterConfigs, groupNamed(d.Name)) {
-		return "you lack AlterConfigs on its group"
+// AddDefaults makes a new queue back off, obey delays, skip aborted transactions and keep its jobs, both the waiting
+// and the failed ones. It returns an error if the caller may not create that queue, and otherwise reports
+// whether it has chosen a dead-letter topic, which may not exist yet.
+func (s *Service) AddDefaults(by Caller, d *Declaration) (choseTopic bool, err error) {
+	view, asksMore := s.broker.View(), d.NeedsAlterConfigs()
+	backoff := defaultBackoffMs
+	if most, err := strconv.Atoi(d.Value(meta.KeyMaxBackoff)); err == nil {
+		backoff = min(backoff, most)
 	}
-	for _, t := range d.Topics {
-		if s.mayRestrict(by, t) && t.Options.Delays && !t.Options.DelaysExpire && !strings.EqualFold(d.Value(meta.KeyHoldRetention), "true") {
-			return fmt.Sprintf("without --hold-retention it would limit the delays of topic %s to the retention", t.Name)
+	defaults := map[string]string{meta.KeyBackoff: strconv.Itoa(backoff), meta.KeyDelays: "true", meta.KeyIsolation: "read_committed"}
+	// A topic that removes nothing may get a retention later, so the queue does without the hold only if it has to.
+	needsHold := slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.RemovesRecords() })
+	isBarred := slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return !s.mayHold(by, t) })
+	if (needsHold || !isBarred) && view.Supports(meta.QueueOutcomes) {
+		defaults[meta.KeyHoldRetention] = "true"
+	}
+	for name, value := range defaults {
+		if d.isOpen(name) {
+			d.Configs[name] = &value
 		}
 	}
-	return ""
+	if choseTopic = d.isOpen(meta.KeyDeadLetterTopic); choseTopic {
+		// A copy would outlive an erasure or a tombstone, and such topics take none back in a redrive.
+		copies := !slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.EventStore || t.Options.Compact })
+		if copies && d.isOpen(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable) && view.Supports(meta.SelectiveCopies) {
+			d.Configs[meta.KeyCopyErasable] = new("false") // Such a topic may be added or converted later.
+		}
+		d.SetDeadLetters(view.DefaultDeadLetterTopic(d.Name), copies)
+	}
+	if err = s.checkCreator(by, d, asksMore); err == nil && choseTopic {
+		err = s.checkUnused(d, d.Value(meta.KeyDeadLetterTopic))
+	}
+	return choseTopic, err
 }
 
-// againstDeadLetters returns why a new queue cannot have a dead-letter topic that it has not asked for.
-func (s *Service) againstDeadLetters(by Caller, d *Declaration, name string) string {
+// checkUnused returns an error if a queue cannot have a dead-letter topic that it has not asked for.
+func (s *Service) checkUnused(d *Declaration, name string) error {
 	view := s.broker.View()
-	topic := view.TopicByName(name)
-	mayUse := s.access == nil || s.mayFill(by.Client, d.Name, name) && (topic != nil || s.mayCreate(by.Client, name))
-	if !mayUse || !s.allows(by, access.AlterConfigs, groupNamed(d.Name)) || !s.allows(by, access.Read, topicNamed(name)) {
-		return "dead letters need AlterConfigs on its group, and Read and Create on topic " + name
-	}
 	isConsumed := slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Name == name })
-	if topic != nil && (isConsumed || s.isShared(d.Name, name) || view.CheckDeadLetterTopic(name) != nil) {
-		return fmt.Sprintf("topic %s has another use", name)
+	if view.TopicByName(name) != nil && (isConsumed || s.isShared(d.Name, name) || view.CheckDeadLetterTopic(name) != nil) {
+		return fmt.Errorf(`topic %s has another use; name a topic for the queue's dead letters (--dead-letters), or set %s="" to drop failed jobs: %w`,
+			name, meta.KeyDeadLetterTopic, meta.ErrInvalidConfig)
 	}
-	return ""
+	return nil
 }

@@ -34,13 +34,16 @@ func (s *Service) Adopt(ctx context.Context, by Caller, d *Declaration) error {
 	return s.alter(ctx, change)
 }
 
-// GuestWarnings says which protections a topic does not give to what a declaration has made of a queue.
-// It reports each only once, because workers repeat their declarations.
-func (d *Declaration) GuestWarnings(g *meta.Group, topic *meta.Topic) (warnings []string) {
-	if g.Restricts(topic.ID) {
-		return nil
-	}
+// Warnings says how a topic can cost the queue jobs or their order.
+// It reports each of these only once, because workers repeat their declarations.
+func (d *Declaration) Warnings(g *meta.Group, topic *meta.Topic) (warnings []string) {
 	isNew, before := !d.Before.Consumes(topic.ID), &d.Before.Options
+	if _, decided := g.Configs[meta.KeyHoldRetention]; isNew && !decided && topic.Options.RemovesRecords() {
+		warnings = append(warnings, fmt.Sprintf("topic %s removes old jobs even if they are not settled; to keep them, run 'stela queue alter QUEUE --hold-retention'", topic.Name))
+	}
+	if g.Restricts(topic.ID) {
+		return warnings
+	}
 	remedy := fmt.Sprintf("; to prevent that, run 'stela queue alter QUEUE --topic %[1]s' as a user with AlterConfigs on topic %[1]s", topic.Name)
 	if g.Options.Delays && (isNew || !before.Delays) && g.Options.Expires(&topic.Options) && !topic.Options.Delays {
 		warnings = append(warnings, "a job that is delayed beyond the retention will expire before it is due"+remedy)

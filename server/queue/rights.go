@@ -57,6 +57,11 @@ func (s *Service) mayFill(client *access.Client, queue, target string) bool {
 	return s.access.Authorizer.Allows(client, access.Write, topicNamed(target)) || !s.isShared(queue, target) && s.mayCreate(client, target)
 }
 
+// mayHold reports whether the caller may make a queue hold back a topic's retention. An event store can never have one.
+func (s *Service) mayHold(by Caller, topic *meta.Topic) bool {
+	return topic.Options.EventStore || s.mayRestrict(by, topic)
+}
+
 // isShared reports whether a topic has the dead letters of another queue than this one.
 func (s *Service) isShared(queue, target string) bool {
 	for g := range s.broker.View().Groups() {
@@ -82,8 +87,13 @@ func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*strin
 		return configs[key] != nil && strings.EqualFold(strings.TrimSpace(*configs[key]), "true")
 	}
 	if isOn(meta.KeyHoldRetention) && !g.Options.HoldsRetention {
-		if err := s.require(by, access.AlterConfigs, topics...); err != nil {
-			return nil, fmt.Errorf("%s: %w", meta.KeyHoldRetention, err)
+		for _, topic := range topics {
+			if t := view.TopicByName(topic); t != nil && s.mayHold(by, t) {
+				continue
+			}
+			if err := s.require(by, access.AlterConfigs, topic); err != nil {
+				return nil, fmt.Errorf("%s: %w", meta.KeyHoldRetention, err)
+			}
 		}
 	}
 	target := g.Options.DeadLetterTopic
@@ -124,7 +134,7 @@ func (s *Service) checkNewTopic(by Caller, g *meta.Group, topic *meta.Topic) err
 		return nil
 	}
 	o := &g.Options
-	if o.HoldsRetention {
+	if o.HoldsRetention && !s.mayHold(by, topic) {
 		if err := s.require(by, access.AlterConfigs, topic.Name); err != nil {
 			return fmt.Errorf("the queue holds back retention: %w", err)
 		}

@@ -110,9 +110,12 @@ func (p *topic) drain(ctx context.Context, q *client.Queue, rejected string) (st
 	}
 }
 
+// noHold lets retention and compaction overtake a queue, which would otherwise stop them for all holders.
+var noHold = map[string]string{"share.retention.hold.enable": "false"}
+
 func newQueue(p *topic) holder {
 	q := p.client().Queue("queue-" + p.name)
-	_, err := q.Declare(p.t.Context(), client.QueueConfig{Topics: []string{p.name}})
+	_, err := q.Declare(p.t.Context(), client.QueueConfig{Topics: []string{p.name}, Configs: noHold})
 	p.check(err)
 	return reader(func(ctx context.Context, _ string) (string, error) {
 		got, err := p.drain(ctx, q, "")
@@ -124,7 +127,7 @@ func newQueue(p *topic) holder {
 }
 
 func newDeadLetters(p *topic) holder {
-	q, config := p.client().Queue("failing-"+p.name), client.QueueConfig{Topics: []string{p.name}, DeadLetters: "dlq." + p.name}
+	q, config := p.client().Queue("failing-"+p.name), client.QueueConfig{Topics: []string{p.name}, DeadLetters: "dlq." + p.name, Configs: noHold}
 	_, err := q.Declare(p.t.Context(), config)
 	p.check(err)
 	h := reader(func(ctx context.Context, _ string) (string, error) { return p.drain(ctx, q, "03") })

@@ -65,7 +65,9 @@ func (w *Workload) stela() *client.Client {
 // bareQueue has Kafka's defaults. A further topic would move partitions to other shards, and so change
 // what the saved seeds do.
 func bareQueue(topic string) client.QueueConfig {
-	return client.QueueConfig{Topics: []string{topic}, DeadLetters: client.NoDeadLetters, Unset: []string{"share.retry.backoff.ms", "share.delays.enable"}}
+	return client.QueueConfig{Topics: []string{topic}, DeadLetters: client.NoDeadLetters, Unset: []string{
+		"share.retry.backoff.ms", "share.delays.enable", "share.retention.hold.enable", "share.isolation.level",
+	}}
 }
 
 // createQueues creates the queues, once their topics exist.

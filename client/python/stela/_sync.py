@@ -78,7 +78,7 @@ class Topic:
     def create(
         self, *, partitions: int | None = None, configs: Mapping[str, str] | None = None, retention: Duration | None = None
     ) -> None:
-        """Creates an event store, or with `retention` a topic for jobs that expire. An existing topic stays as it is."""
+        """Creates an event store, or with `retention` a topic whose finished jobs expire. An existing topic stays as it is."""
         self._client._run(operations.create(self._client, self.name, partitions, configs, retention))
 
     def append(

@@ -36,7 +36,7 @@ export interface Batch<Data = unknown> {
 
 export interface CreateOptions {
   partitions?: number;
-  /** Makes a topic for jobs instead of an event store. Its records expire after this many milliseconds, whether they are done or not. */
+  /** Makes a topic for jobs instead of an event store. Its records expire after this many milliseconds, once the queues that hold them back are done with them. */
   retention?: number;
   configs?: Record<string, string>;
 }

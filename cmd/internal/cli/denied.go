@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/shell"
 )
 
 // kafkaPermissions has the operations that a command needs on each type of resource. A denial in
@@ -81,7 +82,7 @@ func explainPermission(cmd *cobra.Command, err error, user string) error {
 	if grant == "" {
 		return nil
 	}
-	return command.WithHint(err, "an administrator can allow it with 'stela acl allow %s %s'", asArgument(cmp.Or(user, "USER")), grant)
+	return command.WithHint(err, "an administrator can allow it with 'stela acl allow %s %s'", shell.Argument(cmp.Or(user, "USER")), grant)
 }
 
 // httpDenial matches the text of a denial over HTTP, which is all that names the permission.
@@ -98,13 +99,13 @@ func parseDenial(detail string) (user, grant string) {
 		return match[1], operation + " --cluster"
 	}
 	name, _ := strconv.Unquote(match[4]) // The node has quoted it.
-	return match[1], operation + " --" + strings.ToLower(match[3]) + " " + asArgument(name)
+	return match[1], operation + " --" + strings.ToLower(match[3]) + " " + shell.Argument(name)
 }
 
 // missingInKafka returns the arguments of 'stela acl allow' that follow the user, or "".
 func missingInKafka(cmd *cobra.Command, err error) string {
 	if denial, ok := errors.AsType[*topicDenial](err); ok {
-		return denial.operations + " --topic " + asArgument(denial.topic)
+		return denial.operations + " --topic " + shell.Argument(denial.topic)
 	}
 	needs := kafkaPermissions[strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")]
 	switch onCluster := errors.Is(err, kerr.ClusterAuthorizationFailed); {
@@ -125,21 +126,11 @@ func missingInKafka(cmd *cobra.Command, err error) string {
 func deniedName(cmd *cobra.Command, kind string) string {
 	placeholder, usage, args := strings.ToUpper(kind), strings.Fields(cmd.Use), cmd.Flags().Args()
 	if slices.Index(usage, placeholder) == 1 && len(args) > 0 || slices.Index(usage, placeholder+"...") == 1 && len(args) == 1 {
-		return asArgument(args[0])
+		return shell.Argument(args[0])
 	}
 	if names, _ := cmd.Flags().GetStringSlice(kind); len(names) == 1 { // Both getters fail without such a flag.
-		return asArgument(names[0])
+		return shell.Argument(names[0])
 	}
 	name, _ := cmd.Flags().GetString(kind)
-	return asArgument(cmp.Or(name, placeholder))
-}
-
-var plainArgument = regexp.MustCompile(`^[\w.@=,:/-]+$`)
-
-// asArgument quotes text for a shell if it needs that.
-func asArgument(text string) string {
-	if plainArgument.MatchString(text) {
-		return text
-	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(text) + `"`
+	return shell.Argument(cmp.Or(name, placeholder))
 }

@@ -51,7 +51,7 @@ func (q *queueConfigFlags) add(flags *pflag.FlagSet) {
 	flags.StringSlice("event-types", nil, "pass over the events that have none of these `types`, separated by commas")
 	flags.Bool("delays", false, "hold messages back as 'stela produce --delay' or the header deliver-at says; on in a new queue")
 	flags.Bool("order-by-key", false, "deliver a message only after the previous one of its key is settled")
-	flags.Bool("hold-retention", false, "keep retention and compaction from removing messages that are not settled")
+	flags.Bool("hold-retention", false, "keep retention and compaction from removing messages that are not settled; on in a new queue")
 	flags.StringArrayVarP(&q.set, "queue-config", "c", nil, "a group config `name=value`; may be repeated")
 }
 

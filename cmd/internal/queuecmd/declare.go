@@ -32,7 +32,10 @@ was deleted continues where it was.
 
 A message is given up when a worker rejects it, or after --max-deliveries.
 It then goes to the topic dlq.QUEUE, unless --dead-letters names another. To drop
-such messages instead, add -c errors.deadletterqueue.topic.name= with no value.`,
+such messages instead, add -c errors.deadletterqueue.topic.name= with no value.
+
+The queue skips aborted transactions. Retention and compaction wait until it has
+settled a message, unless you add --hold-retention=false.`,
 		Example: `  stela queue create mailer --topic mail
   stela queue create reminders --topic mail --backoff 1m --from end`,
 	})
@@ -48,7 +51,7 @@ func newQueueAlter(g *cli.Globals) *cobra.Command {
   stela queue alter mailer --order-by-key=false --unset backoff
   stela queue alter mailer --topic newsletters --from end`,
 	})
-	cmd.Flags().StringSliceVar(&c.configs.unset, "unset", nil, "remove the configs or flags with these `names`, which turns back-off, delays and dead letters off; may be repeated")
+	cmd.Flags().StringSliceVar(&c.configs.unset, "unset", nil, "remove the configs or flags with these `names`, which turns back-off, delays, dead letters and the hold on retention off; may be repeated")
 	return cmd
 }
 

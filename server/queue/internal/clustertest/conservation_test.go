@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	holdRetention = "share.retention.hold.enable=true"
+	noHold = "share.retention.hold.enable=false"
 	// cleaningTime is enough for a pass of retention and one of compaction.
 	cleaningTime = 6 * time.Minute
 )
@@ -37,15 +37,12 @@ func (f *fixture) declare(topics ...string) string {
 }
 
 func TestCompactedJobsAreCounted(t *testing.T) {
-	withQueue(t, 1, nil, func(f *fixture) {
+	withQueue(t, 1, []string{noHold}, func(f *fixture) {
 		f.send("a1", "b1", "a2", "c1") // These are pending when compaction runs, and the others are beyond the cursor.
 		f.acknowledge(client.Outcomes{Release: f.expect("a1", "b1", "a2", "c1")})
 		f.send("a3")
 		f.send("d1", "a4", "a5")
 		f.alter(topic, "cleanup.policy=compact", "max.compaction.lag.ms=1000")
-		if warnings := f.declare(topic); !strings.Contains(warnings, "compact") {
-			t.Errorf("the warnings are %q", warnings)
-		}
 		time.Sleep(cleaningTime)
 		f.acknowledge(client.Outcomes{Accept: f.expect("b1", "c1", "d1", "a5")})
 		f.Stop(1)
@@ -59,7 +56,7 @@ func TestCompactedJobsAreCounted(t *testing.T) {
 func TestQueueHoldsBackRetention(t *testing.T) {
 	for _, configs := range [][]string{{"retention.ms=1000"}, {"retention.bytes=1"}, {"cleanup.policy=compact", "max.compaction.lag.ms=1000"}} {
 		t.Run(configs[0], func(t *testing.T) {
-			withQueue(t, 1, []string{holdRetention}, func(f *fixture) {
+			withQueue(t, 1, nil, func(f *fixture) {
 				f.alter(topic, configs...)
 				for _, value := range []string{"a1", "a2", "a3", "a4"} {
 					f.send(value)

@@ -22,7 +22,7 @@ func (f *fixture) peek(name, want string) {
 }
 
 func TestCancelWaitingJobs(t *testing.T) {
-	withQueue(t, 3, []string{"share.delays.enable=true", "share.key.order.enable=true", holdRetention}, func(f *fixture) {
+	withQueue(t, 3, []string{"share.delays.enable=true", "share.key.order.enable=true"}, func(f *fixture) {
 		cancel := func(offset int64) error { return f.queue.Cancel(f.t.Context(), topic, 0, offset) }
 		beyondRetention := client.DeliverAt(time.Now().AddDate(1, 0, 0))
 		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Key: []byte("a"), Value: []byte("a1"), Headers: []client.Header{beyondRetention}}))
