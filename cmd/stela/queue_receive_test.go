@@ -1,8 +1,12 @@
 package main
 
 import (
+	"bufio"
+	"context"
+	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
@@ -27,4 +31,37 @@ func TestQueueReceiveOutcomes(t *testing.T) {
 		{line: "queue receive q --error bounced", status: 2, want: `add --release or --reject`},
 		{line: "queue receive q -n 1 --reject --retry-after 1s", status: 2, want: `add --release`},
 	}...)
+}
+
+func TestQueueReceiveTakesOnlyWhatAPipeReads(t *testing.T) {
+	c := startQueueNode(t)
+	runQueueSteps(t, c, queueStep{line: "produce mail", stdin: strings.Repeat("job\n", 50)})
+	for i, test := range []struct {
+		flags string
+		reads int
+	}{{"--exit", 1}, {"-o json", 4}, {"-n 30 --reject", 2}} {
+		name := fmt.Sprint("q", i)
+		await := func(inFlight int) {
+			t.Helper()
+			want := fmt.Sprintf(`backlog +%d\nin flight +%d\n.*retried +0\n`, 50-test.reads, inFlight)
+			c.Eventually(want, func(context.Context) error { return queueStep{line: "queue describe " + name, want: want}.run(t, c) })
+		}
+		runQueueSteps(t, c, queueStep{line: "queue create -t mail " + name})
+		cmd := exec.CommandContext(t.Context(), binary(), strings.Fields("queue receive "+name+" --http="+c.HTTP(1)+" "+test.flags)...)
+		cmd.Env = process.Environment()
+		pipe, err := cmd.StdoutPipe()
+		if err != nil || cmd.Start() != nil {
+			t.Fatal("cannot start the command:", err)
+		}
+		lines := bufio.NewScanner(pipe) // Like head, it takes all that the pipe has.
+		for range test.reads {
+			lines.Scan()
+		}
+		await(1) // The reader pauses, as a pager does.
+		pipe.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Error(err)
+		}
+		await(0)
+	}
 }

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// messagesPerReceive bounds the messages that stay locked while the output is blocked.
 	messagesPerReceive = 100
+	// readerPatience is for how long the reader of a pipe may keep a batch of messages from the workers.
+	readerPatience = 250 * time.Millisecond
 	// receiveWait is short because Ctrl-C lets the last request finish. If that were cut off, the
 	// messages in its response would stay locked.
 	receiveWait = time.Second
@@ -35,6 +36,7 @@ type queueReceive struct {
 
 	queue   *client.Queue
 	printer *recordcmd.Format
+	pipe    *outputPipe // nil unless the output is one
 }
 
 func newQueueReceive(g *cli.Globals) *cobra.Command {
@@ -43,8 +45,8 @@ func newQueueReceive(g *cli.Globals) *cobra.Command {
 		Use:   "receive QUEUE",
 		Short: "Print the messages of a queue and accept them",
 		Long: `Print the messages of a queue and accept them, so that no worker gets them. To
-look at records without taking them, use 'stela consume' on the topic. To take
-only some, use --count: in a pipe to 'head', more are accepted than it shows.
+look at messages without taking them, use 'stela queue peek'. In a pipe, a message
+is accepted once the next program has read it, and the others stay in the queue.
 
 --release and --reject act as a worker that fails, to try out retries and dead
 letters. They need --count, because they would otherwise fail every message.
@@ -112,8 +114,15 @@ func (c *queueReceive) run(ctx context.Context) error {
 	command.SurviveClosedOutput()
 	finishing, cancel := command.SendingContext(ctx)
 	defer cancel()
+	batch := messagesPerReceive
+	if c.pipe = pipeOf(c.Out); c.pipe != nil {
+		batch = 1 // It grows while the reader keeps up.
+	}
 	for received, idle := 0, 0; ctx.Err() == nil && (c.count == 0 || received < c.count); {
-		limit := messagesPerReceive
+		if c.pipe != nil && c.pipe.isClosed() {
+			return nil
+		}
+		limit := batch
 		if c.count > 0 {
 			limit = min(limit, c.count-received)
 		}
@@ -128,10 +137,13 @@ func (c *queueReceive) run(ctx context.Context) error {
 		case err != nil, len(messages) == 0 && c.exit:
 			return err
 		case len(messages) > 0:
-			if closed, err := c.settle(finishing, messages); closed || err != nil {
+			shown, err := c.show(ctx, finishing, messages)
+			if shown == 0 || err != nil {
 				return err
 			}
-			received += len(messages)
+			if received += shown; c.pipe != nil {
+				batch = min(2*shown, messagesPerReceive)
+			}
 		case received == 0:
 			if idle++; idle == int(cli.ProgressAfter/receiveWait) {
 				fmt.Fprintln(c.Err, "waiting for messages; Ctrl-C ends the command")
@@ -141,37 +153,72 @@ func (c *queueReceive) run(ctx context.Context) error {
 	return nil
 }
 
-// settle prints messages and then acknowledges them, so that none is accepted unseen. It returns
-// those that it cannot print, and reports whether the reader of the output has left.
-func (c *queueReceive) settle(ctx context.Context, messages []client.Message) (closed bool, err error) {
-	outcomes := client.Outcomes{Errors: map[string]string{}, RetryAfter: map[string]time.Duration{}}
+// show prints messages and then acknowledges them, so that none is settled unseen. It returns the others
+// to the queue if the output fails or is slow. A count of 0 says that the command is to end.
+func (c *queueReceive) show(ctx, finishing context.Context, messages []client.Message) (shown int, err error) {
 	var unwritten error
-	for i := range messages {
-		m, list := &messages[i], &outcomes.Accept
-		if unwritten == nil {
-			unwritten = c.write(m)
+	settled, impatient, printed := 0, false, make(chan error, 1)
+	timer := time.NewTimer(readerPatience)
+	defer timer.Stop()
+	start := func(m *client.Message) { go func() { printed <- c.print(ctx, m) }() } // It ends with the write, or with the process.
+	for start(&messages[0]); shown < len(messages) && unwritten == nil; {
+		select {
+		case unwritten = <-printed:
+			if unwritten == nil {
+				if shown++; shown < len(messages) {
+					start(&messages[shown])
+				}
+			}
+		case <-timer.C:
+			if impatient {
+				_ = c.call(finishing, func(ctx context.Context) error { // If the lock ends, settle warns about it.
+					_, err := c.queue.Acknowledge(ctx, c.topic, client.Outcomes{Renew: []string{messages[shown].Receipt}})
+					return err
+				})
+			} else if err := c.settle(finishing, messages[:shown], messages[shown+1:]); err != nil {
+				return 0, err
+			}
+			messages, settled, impatient = messages[:shown+1], shown, true
+			timer.Reset(messages[shown].Lock / 3)
 		}
-		if unwritten != nil {
-			outcomes.Return = append(outcomes.Return, m.Receipt)
-			continue
-		}
-		if c.reason != "" {
-			outcomes.Errors[m.Receipt] = c.reason
+	}
+	if err := c.settle(finishing, messages[settled:shown], messages[shown:]); err != nil || unwritten == nil {
+		return shown, err
+	}
+	if command.IsClosedOutput(unwritten) || errors.Is(unwritten, context.Canceled) {
+		return 0, nil
+	}
+	return 0, unwritten
+}
+
+// settle gives the messages that were shown their outcome, and returns the others to the queue.
+func (c *queueReceive) settle(ctx context.Context, shown, unseen []client.Message) error {
+	if len(shown)+len(unseen) == 0 {
+		return nil
+	}
+	outcomes := client.Outcomes{Errors: map[string]string{}, RetryAfter: map[string]time.Duration{}}
+	list := &outcomes.Accept
+	if c.release {
+		list = &outcomes.Release
+	} else if c.reject {
+		list = &outcomes.Reject
+	}
+	for i := range shown {
+		receipt := shown[i].Receipt
+		if *list = append(*list, receipt); c.reason != "" {
+			outcomes.Errors[receipt] = c.reason
 		}
 		if c.hasRetry {
-			outcomes.RetryAfter[m.Receipt] = c.retryAfter
+			outcomes.RetryAfter[receipt] = c.retryAfter
 		}
-		if c.release {
-			list = &outcomes.Release
-		} else if c.reject {
-			list = &outcomes.Reject
-		}
-		*list = append(*list, m.Receipt)
+	}
+	for i := range unseen {
+		outcomes.Return = append(outcomes.Return, unseen[i].Receipt)
 	}
 	var stale []string
-	err = c.call(ctx, func(ctx context.Context) (err error) {
+	err := c.call(ctx, func(ctx context.Context) (err error) {
 		stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
-		if rejection, ok := errors.AsType[*client.StatusError](err); ok && rejection.Status == http.StatusBadRequest && unwritten != nil {
+		if rejection, ok := errors.AsType[*client.StatusError](err); ok && rejection.Status == http.StatusBadRequest && len(unseen) > 0 {
 			// A node of an earlier release cannot take messages back.
 			outcomes.Release, outcomes.Return = append(outcomes.Release, outcomes.Return...), nil
 			stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
@@ -179,15 +226,20 @@ func (c *queueReceive) settle(ctx context.Context, messages []client.Message) (c
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("the last messages may be delivered again: %w", err)
+		return fmt.Errorf("the last messages may be delivered again: %w", err)
 	}
 	if len(stale) > 0 {
 		fmt.Fprintf(c.Err, "stela: warning: the locks of %d messages had ended, so they may be delivered again\n", len(stale))
 	}
-	if command.IsClosedOutput(unwritten) {
-		return true, nil
+	return nil
+}
+
+// print writes a message. In a pipe, it also waits until the reader has taken it.
+func (c *queueReceive) print(ctx context.Context, m *client.Message) error {
+	if err := c.write(m); err != nil || c.pipe == nil {
+		return err
 	}
-	return false, unwritten
+	return c.pipe.awaitReader(ctx)
 }
 
 func (c *queueReceive) write(m *client.Message) error {
