@@ -43,7 +43,7 @@ const (
 	//	key:   partition u32, last offset u64
 	//	value: partition u32, first offset u64, last offset u64, term u64, maximum timestamp u64, entry u64,
 	//	       nonce u64, bytes u32, bytes of batches u32, blocks u32, checksum of the directory u32,
-	//	       has events u8, ends without a timestamp u8
+	//	       has events u8, ends without a timestamp u8, and from feature level 10 the time of the last write u64
 	RowSlice byte = 'l'
 	// RowTierMarks holds the recent marks of the shard's leaders in the tier, separated by spaces. The
 	// key has no other part.

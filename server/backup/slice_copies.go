@@ -191,7 +191,9 @@ func (r *copyRound) noteOutage(err error) bool {
 func (r *copyRound) putList(list []*pendingSlice, suffix string) error {
 	object := needsSlices(r.uploads.begin())
 	for _, p := range list {
-		object = p.Slice.Append(append(object, byte(p.Shard)))
+		listed := p.Slice
+		listed.WrittenAt = 0 // The items have one size. A restore takes the time from the shard's rows.
+		object = listed.Append(append(object, byte(p.Shard)))
 	}
 	name := r.source.now().Format(timeLayout) + "-" + randomID() + suffix
 	if err := cmp.Or(r.uploads.put(listsDir+name, object), r.uploads.wait()); err != nil {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,6 +30,10 @@ func (s *shard) MaxTimestamp(partition record.Partition) int64 {
 
 // StoredAt implements cleaner.Times.
 func (s *shard) StoredAt(run *index.Run) (int64, error) {
+	if run.IsCold() {
+		slice, err := layout.SliceOf(s.broker.config.Index, s.id, run)
+		return slice.WrittenAt, err
+	}
 	tail, f, err := s.readTail(run)
 	if err != nil {
 		return 0, err
@@ -116,14 +119,12 @@ func (m *shardStateMachine) applyTimeBounds(e *replication.Committed, body []byt
 		return err
 	}
 	for i := 0; i < len(runs) && runs[i].IsCold(); i++ {
-		key := layout.SliceKey(&runs[i])
-		value, _, readErr := db.Get(m.shard.id, key)
-		slice, err := layout.ParseSlice(value)
-		if err := cmp.Or(readErr, err); err != nil {
+		slice, err := layout.SliceOf(db, m.shard.id, &runs[i])
+		if err != nil {
 			return err
 		}
 		slice.MaxTimestamp = runs[i].MaxTimestamp
-		m.batch.Put(m.shard.id, key, slice.Append(nil))
+		m.batch.Put(m.shard.id, layout.SliceKey(&runs[i]), slice.Append(nil))
 	}
 	a.maxTimestamp = bounds.Lower(a.endOffset-1, a.maxTimestamp)
 	floor := min(p.row.TimestampFloor, runs[0].MaxTimestamp)

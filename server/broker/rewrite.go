@@ -180,10 +180,14 @@ func (s *shard) replaceRuns(ctx context.Context, partition record.Partition, r *
 	if err != nil {
 		return err
 	}
+	var storedAt int64
+	if r.Count > 0 && len(r.Commands) == 0 { // The commands of events have their times.
+		storedAt, _ = s.StoredAt(&r.Last) // If the entry is damaged, the records count as new, which only keeps them longer.
+	}
 	f := s.broker.config.Pool.Get(len(r.Batches))
 	copy(f.Bytes(), r.Batches)
 	return s.commitAlone(bounded, sequencerItem{
-		state: p, generation: r.Generation, frame: f, commands: append(command, r.Commands...), bytes: int64(r.Bytes()),
+		state: p, generation: r.Generation, frame: f, commands: append(command, r.Commands...), bytes: int64(r.Bytes()), storedAt: storedAt,
 	}, unlock)
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -173,7 +174,7 @@ func (sq *sequencer) buildEntry() *proposal {
 	p := s.proposalPool.Get().(*proposal)
 	*p = proposal{items: p.items[:0], generation: sq.generation, number: sq.number}
 	first := sq.nextItem
-	sq.beginEntry()
+	sq.beginEntry(sq.items[first].storedAt)
 	payload, rewrite := 0, sq.items[first].rewrite
 	if rewrite {
 		sq.addCommands(&sq.items[first]) // A rewrite has an entry of its own.
@@ -208,10 +209,10 @@ func (sq *sequencer) buildEntry() *proposal {
 	return p
 }
 
-// beginEntry begins an entry with its stamp.
-func (sq *sequencer) beginEntry() {
+// beginEntry begins an entry with its stamp, which has the present time if at is 0.
+func (sq *sequencer) beginEntry(at int64) {
 	sq.accepted, sq.commands = sq.accepted[:0], sq.commands[:0]
-	now := layout.Stamp{Generation: sq.stampGeneration, Number: sq.number + 1 - sq.generationStart, Time: sq.shard.broker.clock.Now().UnixMilli()}
+	now := layout.Stamp{Generation: sq.stampGeneration, Number: sq.number + 1 - sq.generationStart, Time: cmp.Or(at, sq.shard.broker.clock.Now().UnixMilli())}
 	sq.scratch = now.Append(sq.scratch[:0])
 	sq.commands = record.AppendCommand(sq.commands, kinds.CommandStamp, sq.scratch)
 }

@@ -77,6 +77,7 @@ type sequencerItem struct {
 	onCommit   func(error)
 	generation uint64 // in which the commands were decided; 0 if they hold in any
 	rewrite    bool   // the commands come with rewritten batches, in frame
+	storedAt   int64  // when the rewritten batches were first written; 0 for the present
 	// compose makes the commands from the sequencer's state of the partition, unless it is nil.
 	compose func(*sequencePartition) []byte
 

@@ -59,7 +59,17 @@ func (s *shard) CommitIn(ctx context.Context, generation uint64, commands []byte
 
 // CommitSlice implements tier.Shard.
 func (s *shard) CommitSlice(ctx context.Context, generation uint64, slice *layout.Slice) error {
-	commands := record.AppendCommand(nil, kinds.CommandSlice, slice.Append(nil))
+	dated := *slice
+	if !slice.HasEvents && s.supports(meta.DatedSlices) { // Events never expire.
+		last, err := s.broker.config.Index.Runs(slice.Partition, slice.Last, 1, nil)
+		if err == nil && len(last) > 0 {
+			dated.WrittenAt, err = s.StoredAt(&last[0])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	commands := record.AppendCommand(nil, kinds.CommandSlice, dated.Append(nil))
 	return s.replaceRuns(ctx, slice.Partition, &cleaner.Rewrite{Generation: generation, Commands: commands}, nil)
 }
 

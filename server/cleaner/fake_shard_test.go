@@ -55,6 +55,7 @@ type fakePartition struct {
 	changedBy          record.Index
 	rewritten, dropped bool
 	compacted          Compacted
+	storedAt           map[record.Offset]int64
 }
 
 // update calls f with a partition's state, under the lock.
@@ -155,6 +156,11 @@ func (s *fakeShard) addToSums(b *index.Batch, run *index.Run) {
 	sums[i].NextOffset, sums[i].Bytes = max(sums[i].NextOffset, run.Last+1), sums[i].Bytes+int64(run.Bytes)
 	s.sums[s.segment] = sums
 	b.PutSegment(s.id, s.segment, sums)
+}
+
+// StoredAt returns 0 unless a test has dated the run's last offset.
+func (s *fakeShard) StoredAt(run *index.Run) (int64, error) {
+	return s.state(run.Partition).storedAt[run.Last], nil
 }
 
 // rewrite is Rewrite without the hooks.

@@ -27,7 +27,8 @@ const (
 type Times interface {
 	// MaxTimestamp returns the time of a partition's last run, or -1. It does not search the index.
 	MaxTimestamp(partition record.Partition) int64
-	// StoredAt returns when a local run was written to the log.
+	// StoredAt returns when the last records of a run were first written to the log. For the data of
+	// earlier releases, it is the time of their last rewrite, or 0 if they are cold.
 	StoredAt(run *index.Run) (int64, error)
 	// LatestRecord reads a local or cold run, and returns the greatest timestamp from an offset on, or -1.
 	LatestRecord(ctx context.Context, run *index.Run, from record.Offset) (offset record.Offset, timestamp int64, err error)

@@ -128,7 +128,7 @@ func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partit
 		}
 	}
 	for id, list := range expiries {
-		if !c.expire(led[id], list) {
+		if !c.expire(led[id], list, now) {
 			break
 		}
 	}
@@ -137,14 +137,17 @@ func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partit
 
 // expire advances the starts of the partitions whose options the controller confirms. It reports
 // whether the controller responded.
-func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
+func (c *Cleaner) expire(s Shard, expiries []expiry, now int64) bool {
 	view := confirmedView(c.ctx, s, c.config.Logger)
 	if view == nil {
 		return false
 	}
 	var starts []LogStart
+	written := writeTimes{db: c.config.Index, shard: s, byEntry: map[record.Index]int64{}}
 	for _, e := range expiries {
 		var err error
+		e.Offset, err = written.stopAtRecent(e.Partition, max(e.old, e.bySize), e.Offset, now-min(e.options.RetentionMs, graceMs))
+		c.logUnlessNotLeader("retention failed", s, err)
 		e.Offset, err = c.stopAtUndated(s, e.Partition, max(e.old, e.bySize), e.Offset)
 		c.logUnlessNotLeader("retention failed", s, err)
 		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset, c.foundHolds); e.Offset <= e.old {

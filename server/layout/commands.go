@@ -28,7 +28,9 @@ func sizeError(name string, bytes int) error {
 type Stamp struct {
 	Generation uint64
 	Number     uint64
-	Time       int64 // when the leader built the entry, in milliseconds since 1970
+	// Time is when the leader built the entry, in milliseconds since 1970. An entry that rewrites
+	// runs keeps the time of the last of them, so that moving records does not make them young.
+	Time int64
 }
 
 // Append appends the body of a kinds.CommandStamp.

@@ -1,7 +1,10 @@
 package layout
 
 import (
+	"cmp"
 	"encoding/binary"
+	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
@@ -27,7 +30,13 @@ type Slice struct {
 
 	HasEvents   bool // The object has the versions, tags and append times that an index rebuild needs.
 	EndsUndated bool // The last records have no timestamp.
+
+	// WrittenAt is when the last record was written to the log. It is 0, and not encoded, in the slices
+	// of feature levels below 10.
+	WrittenAt int64
 }
+
+const writtenAtBytes = 8
 
 // Run returns the slice's run in the index.
 func (s *Slice) Run() index.Run {
@@ -44,11 +53,17 @@ func (s *Slice) Run() index.Run {
 // Append appends the value of a kinds.RowSlice, which is also the body of a kinds.CommandSlice.
 func (s *Slice) Append(dst []byte) []byte {
 	dst, _ = binary.Append(dst, binary.LittleEndian, s) // It fails only for fields without a fixed size.
+	if s.WrittenAt == 0 {
+		return dst[:len(dst)-writtenAtBytes]
+	}
 	return dst
 }
 
 // ParseSlice reverses Slice.Append.
 func ParseSlice(b []byte) (s Slice, err error) {
+	if len(b) == binary.Size(&s)-writtenAtBytes {
+		b = append(slices.Clip(b), make([]byte, writtenAtBytes)...)
+	}
 	if n, err := binary.Decode(b, binary.LittleEndian, &s); err != nil || n != len(b) {
 		return s, sizeError("slice", len(b))
 	}
@@ -63,6 +78,15 @@ func SlicePrefix(partition record.Partition) []byte {
 // SliceKey returns the key of the kinds.RowSlice of a cold run.
 func SliceKey(run *index.Run) []byte {
 	return binary.BigEndian.AppendUint64(SlicePrefix(run.Partition), uint64(run.Last))
+}
+
+// SliceOf returns the row of a cold run.
+func SliceOf(db *index.Index, shard record.Shard, run *index.Run) (Slice, error) {
+	value, ok, err := db.Get(shard, SliceKey(run))
+	if err != nil || !ok {
+		return Slice{}, cmp.Or(err, fmt.Errorf("offsets %d to %d have just been removed", run.First, run.Last))
+	}
+	return ParseSlice(value)
 }
 
 // EachSlice visits the slices whose rows have a prefix, by partition and offset.

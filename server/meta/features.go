@@ -86,6 +86,8 @@ const (
 	KeptPositions Feature = 10
 	// KeptErasures lets a deleted topic keep the list of its erased streams, for a later restore of the topic.
 	KeptErasures Feature = 10
+	// DatedSlices allows a slice to say when its last record was written.
+	DatedSlices Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

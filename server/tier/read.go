@@ -2,7 +2,6 @@ package tier
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,11 +44,7 @@ type Blocks struct {
 
 // slice returns the row of a cold run.
 func (t *Tier) slice(shard record.Shard, run *index.Run) (layout.Slice, error) {
-	value, ok, err := t.config.Index.Get(shard, layout.SliceKey(run))
-	if err != nil || !ok {
-		return layout.Slice{}, cmp.Or(err, fmt.Errorf("offsets %d to %d have just been removed", run.First, run.Last))
-	}
-	return layout.ParseSlice(value)
+	return layout.SliceOf(t.config.Index, shard, run)
 }
 
 func (t *Tier) isCurrent(source *coldRun) bool {
