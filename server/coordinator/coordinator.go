@@ -117,6 +117,7 @@ func (c *Coordinator) newMachine() *group.StateMachine {
 	}
 	config.ReplicatesSilence = func() bool { return c.config.Supports(meta.MemberSilence) }
 	config.OffsetsInLogOrder = func() bool { return c.config.Supports(meta.OffsetsInLogOrder) }
+	config.DeletesPending = func() bool { return c.config.Supports(meta.DeletedPendingOffsets) }
 	config.ExpiryDate = func(time.Time) (int64, bool) {
 		date, known := c.config.Clock.LowerBound()
 		return date.UnixMilli(), known && !c.config.Metadata.View().IsRetentionPaused()

@@ -35,6 +35,9 @@ type Config struct {
 	// OffsetsInLogOrder reports whether the record that is being replayed belongs to a feature level
 	// at which the log's order, not a timestamp, decides between two commits. Default: true.
 	OffsetsInLogOrder func() bool
+	// DeletesPending reports whether the record that is being replayed belongs to a feature level at
+	// which deleting an offset also removes it from the open transactions. Default: true.
+	DeletesPending func() bool
 	// Date returns the timestamp, in milliseconds since 1970, that offsets get at a time. Timeouts use only the time itself, whose clock
 	// is monotonic. Default: time.Time.UnixMilli.
 	Date func(now time.Time) int64
@@ -86,6 +89,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.OffsetsInLogOrder == nil {
 		c.OffsetsInLogOrder = func() bool { return true }
+	}
+	if c.DeletesPending == nil {
+		c.DeletesPending = func() bool { return true }
 	}
 	if c.Date == nil {
 		c.Date = time.Time.UnixMilli

@@ -243,6 +243,9 @@ func (m *StateMachine) applyDeleteOffsets(d *decoder, id string, changed func(ke
 				delete(offsets, p.index)
 				changed(offsetKey(id, topic.name, p.index), nil)
 			}
+			if p.any && m.config.DeletesPending() {
+				e.forgetPending(id, topicPartition{topic.name, p.index}, math.MaxUint64, changed)
+			}
 		}
 		if len(offsets) == 0 {
 			delete(e.offsets, topic.name)

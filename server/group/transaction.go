@@ -271,7 +271,7 @@ func (m *StateMachine) replayEnd(d *decoder, id string, changed func(key, value 
 }
 
 // forgetPending removes a partition's offsets below a rank from the open transactions, because a
-// later offset was committed.
+// later offset was committed or the offset was deleted.
 func (g *group) forgetPending(id string, at topicPartition, below uint64, changed func(key, value []byte)) {
 	for producerID, p := range g.pending {
 		if p.ranks[at] >= below || !p.has(at.topic, at.index) {

@@ -55,7 +55,9 @@ func TestLaterOffsetWins(t *testing.T) {
 func runOffsetStep(t *testing.T, m *StateMachine, now time.Time, step string) {
 	t.Helper()
 	var request Request = &EndTransaction{Group: "g", ProducerID: int64(step[0]), Transaction: 1, Commit: step[1] == '+'}
-	if len(step) > 2 {
+	if step == "delete" {
+		request = &OffsetDelete{Group: "g", Topics: []FetchTopic{{Name: "t", Partitions: []int32{0}}}}
+	} else if len(step) > 2 {
 		partition := CommitPartition{Index: int32(step[1] - '0'), Offset: record.Offset(step[3] - '0')}
 		commit := OffsetCommit{Group: "g", Generation: -1, Retention: -1, Topics: []CommitTopic{{Name: "t", Partitions: []CommitPartition{partition}}}}
 		if request = &commit; step[0] != '-' {
@@ -75,5 +77,17 @@ func runOffsetStep(t *testing.T, m *StateMachine, now time.Time, step string) {
 	}
 	if err := m.Import(&snapshot); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestDeletedOffsetStaysDeletedWhenItsTransactionCommits(t *testing.T) {
+	for _, steps := range []string{"-0=1 a0=2 a1=9 delete a+", "a0=2 a1=9 delete a+", "a0=2 b0=3 a1=9 delete b+ a+"} {
+		m, now := New(Config{}), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+		for step := range strings.FieldsSeq(steps) {
+			runOffsetStep(t, m, now, step)
+		}
+		if offsets := m.groups["g"].offsets["t"]; offsets[0] != nil || offsets[1] == nil {
+			t.Errorf("%s: the offsets are %+v and %+v, want only the second", steps, offsets[0], offsets[1])
+		}
 	}
 }

@@ -88,6 +88,8 @@ const (
 	KeptErasures Feature = 10
 	// DatedSlices allows a slice to say when its last record was written.
 	DatedSlices Feature = 10
+	// DeletedPendingOffsets lets the deletion of an offset remove it from the open transactions too.
+	DeletedPendingOffsets Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments
