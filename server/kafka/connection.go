@@ -129,7 +129,7 @@ func (c *connection) logClose(err error) {
 		return
 	}
 	if !errors.Is(err, errMalformed) && !errors.Is(err, errNotAuthenticated) && !errors.Is(err, network.ErrHandshake) && !errors.Is(err, access.ErrRevoked) &&
-		!errors.Is(err, errOldClient) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
+		!errors.Is(err, errTooLarge) && !errors.Is(err, errOldClient) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.server.logger.Debug("kafka: connection ended", "remote", c.conn.RemoteAddr(), "error", err)
 		return
 	}
@@ -164,8 +164,11 @@ func (c *connection) request(size uint32) error {
 		return c.token(size)
 	}
 	limits := &c.server.limits
-	if size < headerBytes || uint64(size) > uint64(max(limits.ProduceBytes, limits.RequestBytes)) {
-		return fmt.Errorf("request of %d bytes%s: %w", size, describeNonKafka(size), errMalformed)
+	if limit := max(limits.ProduceBytes, limits.RequestBytes); size < headerBytes || uint64(size) > uint64(limit) {
+		if other := describeNonKafka(size); size < headerBytes || other != "" {
+			return fmt.Errorf("request of %d bytes%s: %w", size, other, errMalformed)
+		}
+		return tooLarge("request", size, limit)
 	}
 	c.reader.remaining = int(size)
 	start, err := c.reader.peek(headerBytes)
@@ -182,12 +185,20 @@ func (c *connection) request(size uint32) error {
 		return c.rejectOldClient(api, h)
 	case api == nil || !api.supports(h.version):
 		return fmt.Errorf("key %d version %d is not served: %w", h.key, h.version, errMalformed)
-	case h.key == keyProduce && int(size) <= limits.ProduceBytes:
+	case h.key == keyProduce && int(size) > limits.ProduceBytes:
+		return tooLarge("Produce request", size, limits.ProduceBytes)
+	case h.key == keyProduce:
 		return c.produce(api, h)
 	case int(size) > limits.maxRequestBytes(api):
-		return fmt.Errorf("request %s of %d bytes: %w", api.name, size, errMalformed)
+		return tooLarge(api.name+" request", size, limits.maxRequestBytes(api))
 	}
 	return c.startHandler(api, h)
+}
+
+var errTooLarge = errors.New("the client must send smaller requests")
+
+func tooLarge(what string, size uint32, limit int) error {
+	return fmt.Errorf("%s of %d bytes exceeds the limit of %d bytes: %w", what, size, limit, errTooLarge)
 }
 
 // startHandler reads any request but Produce and handles it on a goroutine, once all earlier requests are
