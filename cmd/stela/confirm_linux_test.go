@@ -87,3 +87,21 @@ func TestLossOfInheritedRetentionAsksOnATerminal(t *testing.T) {
 		t.Errorf("status %d\n%s", status, shown)
 	}
 }
+
+func TestMoreReplicasThanNodesAskOnATerminal(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	s.expect(0, "", "topic create orders -p 1 -c min.insync.replicas=1")
+	for _, line := range []string{"topic create other -c", "topic alter orders -c", "cluster config set"} {
+		line += " min.insync.replicas=2"
+		if shown, status := s.onTerminal(line, "y", false); status != 1 || !strings.Contains(shown, "stops all writes") {
+			t.Errorf("%s: status %d\n%s", line, status, shown)
+		}
+		s.expect(0, "1\n", "produce orders")
+	}
+	if shown, status := s.onTerminal("topic alter orders -c min.insync.replicas=2", "save", false); status != 0 {
+		t.Errorf("status %d\n%s", status, shown)
+	}
+	if shown, status := s.onTerminal("topic create other -c min.insync.replicas=2", "", true); status != 0 {
+		t.Errorf("in a script: status %d\n%s", status, shown)
+	}
+}

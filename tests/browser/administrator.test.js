@@ -38,6 +38,11 @@ test('a topic is created, configured, extended and deleted, and the audit log ha
   await tab.fill({ Value: '7200000' });
   await tab.confirm('invoices', 'Save');
   await tab.waitFor(tab.row('retention.ms').getByText('7200000'));
+  await tab.press('Edit min.insync.replicas');
+  await tab.fill({ Value: '5' });
+  await tab.press('Save');
+  await tab.sees(/min.insync.replicas=5 stops all writes/);
+  await tab.press('Cancel');
 
   await tab.follow('Partitions');
   await tab.press('Add partitions');

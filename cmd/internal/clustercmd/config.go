@@ -219,6 +219,9 @@ func (c *clusterConfig) change(ctx context.Context, set command.Assignments, uns
 			return err
 		}
 	}
+	if err := topiccmd.ConfirmReplicas(ctx, c.Globals, cl, set); err != nil {
+		return err
+	}
 	outcomes, err := command.AlterConfigs(ctx, cl, kmsg.ConfigResourceTypeBroker, []string{c.node}, set, unset)
 	if err = cmp.Or(err, outcomes[c.node]); err != nil {
 		return fmt.Errorf("change %s: %w", strings.Join(names, ", "), err)

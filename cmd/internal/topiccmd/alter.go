@@ -28,7 +28,7 @@ func newTopicAlter(g *cli.Globals) *cobra.Command {
 		Use:   "alter TOPIC...",
 		Short: "Change the configs of topics or add partitions",
 		Long: `Change the configs of topics or add partitions. On a terminal, the command asks
-before a new retention or cleanup policy deletes records.
+before a new config deletes records or stops writes.
 
 Setting eventstore.enable=true converts a topic to an event store: its records become
 the first events of their keys' streams and no longer expire. That cannot be undone.`,
@@ -65,6 +65,9 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 		return err
 	}
 	if err := ConfirmCleanup(ctx, c.Globals, cl, ConfigChange{kmsg.ConfigSourceDynamicTopicConfig, pairs, c.remove}, names...); err != nil {
+		return err
+	}
+	if err := ConfirmReplicas(ctx, c.Globals, cl, pairs); err != nil {
 		return err
 	}
 	var rejected, failed, alsoFailed command.Failures

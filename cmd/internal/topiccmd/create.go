@@ -35,7 +35,7 @@ func newTopicCreate(g *cli.Globals) *cobra.Command {
 	cli.AddTopicConfigs(cmd, &c.configs)
 	flags.BoolVar(&c.IfNotExists, "if-not-exists", false, "do not fail if a topic already exists")
 	flags.BoolVar(&c.DryRun, "dry-run", false, "only check whether the topics can be created")
-	return cmd
+	return g.AddYes(cmd)
 }
 
 func (c *topicCreate) run(ctx context.Context, names []string) (err error) {
@@ -47,6 +47,9 @@ func (c *topicCreate) run(ctx context.Context, names []string) (err error) {
 		return err
 	}
 	defer cl.Close()
+	if err := ConfirmReplicas(ctx, c.Globals, cl, c.Configs); err != nil {
+		return err
+	}
 	created, failed := c.Create(ctx, command.NewAdmin(cl), names...)
 	var configured []string
 	t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS"}}

@@ -8,7 +8,7 @@ import { messagesTab } from './messages.js';
 import { href, link, navigate, reload } from './page.js';
 import { emptyState, listing, tabs } from './parts.js';
 import { produce } from './produce.js';
-import { changeNotice, recordCount, topicBadges, topicSize } from './topics.js';
+import { changeNotice, recordCount, replicasCheck, topicBadges, topicSize } from './topics.js';
 import { badge, button, field, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -147,7 +147,8 @@ function configsTab(page, topic) {
  * @param {Topic} topic
  * @param {Setting} setting
  */
-function editConfig({ name }, setting) {
+function editConfig({ name, partitions }, setting) {
+  const checkReplicas = replicasCheck(() => Promise.resolve(partitions[0].replicas.length));
   const value = h('input', { value: setting.value ?? '', spellcheck: 'false' });
   const useDefault = h('input', { type: 'checkbox' });
   useDefault.onchange = () => (value.disabled = useDefault.checked);
@@ -161,6 +162,7 @@ function editConfig({ name }, setting) {
     action: 'Save',
     async submit() {
       const configs = { [setting.name]: useDefault.checked ? null : value.value.trim() };
+      await checkReplicas(configs);
       reload(changeNotice(`${setting.name} is changed.`, await change('PATCH', path`/topics/${name}`, { configs })));
     },
   });

@@ -3,7 +3,7 @@
 import { change, get } from './api.js';
 import { openDialog, parsePairs } from './dialog.js';
 import { h } from './dom.js';
-import { bytes, count } from './format.js';
+import { bytes, count, plural } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, listing } from './parts.js';
 import { badge, button, field, notice, select } from './widgets.js';
@@ -71,7 +71,29 @@ export function changeNotice(done, warnings) {
   return notice(warnings.length > 0 ? 'warn' : 'good', done, warnings.map((warning) => h('p', {}, warning)));
 }
 
+/**
+ * Returns a check for a dialog. It fails once for a min.insync.replicas that would stop writes, so that the user has to submit again.
+ * @param {() => Promise<number>} countNodes
+ */
+export function replicasCheck(countNodes) {
+  let confirmed = 1;
+  return async (/** @type {Record<string, string | null>} */ configs) => {
+    const demanded = Number(configs['min.insync.replicas']);
+    if (!(demanded > 1) || demanded === confirmed) return;
+    const nodes = await countNodes();
+    if (demanded <= nodes) return;
+    confirmed = demanded;
+    throw new Error(`min.insync.replicas=${demanded} stops all writes with acks=all, because the cluster has ${plural(nodes, 'node')}. Submit again to save it anyway.`);
+  };
+}
+
+/** A user who may create topics need not be allowed to describe the cluster. */
+function countNodes() {
+  return get('/cluster').then((/** @type {{ nodes: unknown[] }} */ cluster) => cluster.nodes.length, () => Infinity);
+}
+
 function createTopic() {
+  const checkReplicas = replicasCheck(countNodes);
   const name = h('input', { required: true, autocapitalize: 'none', spellcheck: 'false' });
   const partitions = h('input', { type: 'number', min: 1, placeholder: "The cluster's default" });
   const kind = select([
@@ -90,6 +112,7 @@ function createTopic() {
         partitions: partitions.value ? Number(partitions.value) : undefined,
         configs: Object.fromEntries(parsePairs(`${kind.value}\n${configs.value}`)),
       };
+      await checkReplicas(topic.configs);
       const warnings = await change('POST', '/topics', topic);
       navigate(href('topic', { name: topic.name }), changeNotice('The topic is created.', warnings));
     },
