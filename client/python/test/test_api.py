@@ -1,4 +1,4 @@
-"""Released names and signatures stay. To declare new ones, add the lines that the test prints to api.txt."""
+"""api.txt lists the names and signatures. Changing a released one needs an upgrade step."""
 
 import inspect
 import unittest

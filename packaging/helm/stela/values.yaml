@@ -1,6 +1,6 @@
 # The image that you built from packaging/Containerfile, with its tag. Required. Write REPOSITORY:TAG, or a
 # section with repository and optionally registry, tag, digest and pullPolicy. The tag defaults to appVersion.
-# image: example.com/stela:0.7.0
+# image: example.com/stela:0.8.0
 imagePullPolicy: ""
 imagePullSecrets: []
 

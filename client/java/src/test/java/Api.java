@@ -15,7 +15,7 @@ import java.util.stream.Stream;
 
 import io.github.steladb.client.StelaClient;
 
-/** Released names and signatures stay. To declare new ones, add the lines that the test prints to api.txt. */
+/** api.txt lists the names and signatures. Changing a released one needs an upgrade step. */
 final class Api {
     private Api() {}
 
