@@ -8,12 +8,17 @@ import (
 	"github.com/stela-db/stela/internal/network"
 )
 
-// CheckedFile is an empty file in each data directory that 'stela serve' has begun since release 0.7.0.
-// That command rejects unsafe settings at every start with such a directory.
-const CheckedFile = "checked"
+// checkSafety rejects the settings with which strangers could use a node. A Network of the caller's own
+// has no addresses that other machines reach.
+func (c Config) checkSafety() error {
+	if problem, _ := c.withDefaults().Exposure(); problem != "" && c.Network.Listen == nil {
+		return fmt.Errorf("%s; set Config.Certs and Config.Auth, or Config.Insecure to let everybody do everything", problem)
+	}
+	return c.CheckTokenScope()
+}
 
 // Exposure says how other machines could use a node without TLS or without a login, and which flags of
-// 'stela serve' prevent that. Both are empty if they cannot, or with Insecure. A node logs it as a warning.
+// 'stela serve' prevent that. Both are empty if they cannot, or with Insecure. New rejects such a node.
 func (c Config) Exposure() (problem, flags string) {
 	reachable := strings.Join(reachableListeners(c), ", ")
 	missing, flags := missingProtection(c)

@@ -1,32 +1,27 @@
 package server
 
 import (
-	"bytes"
-	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/meta"
 )
 
-func TestEmbeddedNodeWarnsOfItsExposure(t *testing.T) {
-	for insecure, want := range map[bool]int{false: 1, true: 0} {
-		var logged bytes.Buffer
-		bubble.Test(t, func(t *testing.T) {
-			s, err := New(Config{
-				Storage: vfs.NewMem(), Network: network.NewPipes().Host("n1"), SegmentBytes: 16 << 20, TailBytes: 1 << 20,
-				Kafka: []Listener{{Bind: "n1:9092"}}, HTTP: "n1:9644", Insecure: insecure, Logger: slog.New(slog.NewTextHandler(&logged, nil)),
-			})
-			if err != nil {
-				t.Fatal(err)
-			}
+// No machine has the address 192.0.2.1, so a node that passed the check would serve nothing.
+func TestEmbeddedNodeRejectsUnsafeSettings(t *testing.T) {
+	for want, config := range map[string]Config{
+		"other machines can reach http 192.0.2.1:9644": {HTTP: "192.0.2.1:9644"},
+		meta.KeyOAuthIssuer:                            {Auth: AuthRequired, BrokerConfigs: map[string]string{meta.KeyOAuthKeysURL: "file:///keys.json"}},
+	} {
+		config.Storage = vfs.NewMem()
+		s, err := New(config)
+		if err == nil {
 			s.Close()
-		})
-		if got := strings.Count(logged.String(), `WARN msg="other machines can reach kafka n1:9092, http n1:9644`); got != want {
-			t.Errorf("insecure %v: %d warnings in\n%s", insecure, got, &logged)
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

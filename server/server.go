@@ -94,6 +94,9 @@ func New(config Config) (*Server, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
+	if err := config.checkSafety(); err != nil {
+		return nil, err
+	}
 	s, err := start(config)
 	if errors.Is(err, replication.ErrRejoin) {
 		return start(config)
@@ -106,9 +109,6 @@ func start(config Config) (*Server, error) {
 	s := &Server{config: config.withDefaults(), failed: make(chan error, 1)}
 	s.logger = s.config.Logger
 	s.warnAboutBrokerConfigs(config.BrokerConfigs)
-	if problem, flags := s.config.Exposure(); problem != "" {
-		s.logger.Warn(problem, "to_require", flags, "to_allow", "--insecure")
-	}
 	s.registry = metrics.NewRegistry()
 	s.pool = frame.NewPool(pooledBufferBytes())
 	if config.Storage == nil { // a process of its own, not one of many nodes of a test

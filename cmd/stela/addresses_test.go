@@ -22,7 +22,6 @@ import (
 	"github.com/stela-db/stela/cmd/internal/queuecmd"
 	"github.com/stela-db/stela/cmd/internal/streamcmd"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/server"
 )
 
 func TestAddressesOfTwoClusters(t *testing.T) {
@@ -179,13 +178,6 @@ func TestLaterStartsAreChecked(t *testing.T) {
 	checkCommandFails(t, serve(open+" --insecure"), "address not found")
 	checkCommandFails(t, serve(open), "add --secure")
 	checkCommandFails(t, serve(open+" --auth required -c sasl.oauthbearer.jwks.endpoint.url=file:///keys --insecure"), "iss and aud")
-
-	if err := os.Remove(filepath.Join(c.Directory(1), server.CheckedFile)); err != nil { // as in a directory of an earlier release
-		t.Fatal(err)
-	}
-	for range 2 {
-		checkCommandFails(t, serve(open), "address not found")
-	}
 }
 
 // A command that names a mapped port must not go on with the nodes' own addresses in another cluster.

@@ -38,22 +38,15 @@ func (c *serve) checkContainer(cmd *cobra.Command) error {
 	if command.SourceOf(cmd.Flag("http")) == command.Unset {
 		missing = append(missing, "--http 0.0.0.0:9644")
 	}
-	var err error
-	if len(missing) > 0 {
-		advice := strings.Join(missing, " ")
-		if !c.secure && !c.insecure && c.Certs == "" {
-			advice += " and either --secure or --insecure"
-		}
-		err = command.WithHint(errors.New("published ports cannot reach the default addresses, which are on the container's own loopback"),
-			"add %s to 'serve'; with the host's network, give addresses on 127.0.0.1 instead", advice)
-	} else {
-		err = checkAdvertisedInContainer(c.kafka)
+	if len(missing) == 0 {
+		return checkAdvertisedInContainer(c.kafka)
 	}
-	if err != nil && isExempt(c.data) { // An upgrade must not stop a node that has worked.
-		fmt.Fprintln(c.Err, "warning:", err)
-		return nil
+	advice := strings.Join(missing, " ")
+	if !c.secure && !c.insecure && c.Certs == "" {
+		advice += " and either --secure or --insecure"
 	}
-	return err
+	return command.WithHint(errors.New("published ports cannot reach the default addresses, which are on the container's own loopback"),
+		"add %s to 'serve'; with the host's network, give addresses on 127.0.0.1 instead", advice)
 }
 
 // checkAdvertisedInContainer refuses a listener that would tell its clients the container's own address.

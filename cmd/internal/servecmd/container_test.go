@@ -38,8 +38,8 @@ func TestAddressesInAContainer(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(data, "identity"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := run(); !strings.Contains(got, passes) {
-			t.Errorf("%q with the directory of an earlier release: %q", flags, got)
+		if got := run(); !strings.Contains(got, want) {
+			t.Errorf("%q with a directory that has data: %q", flags, got)
 		}
 	}
 }

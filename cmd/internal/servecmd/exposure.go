@@ -12,14 +12,13 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/server"
 )
 
 // checkExposure refuses to start a node that other machines can reach without TLS or without a login.
 func checkExposure(config server.Config) error {
 	problem, flags := config.Exposure()
-	if problem == "" || isExempt(config.Data) {
+	if problem == "" {
 		return nil
 	}
 	advice := "add " + flags
@@ -33,31 +32,8 @@ func checkExposure(config server.Config) error {
 	return command.WithHint(errors.New(problem), "%s; or add --insecure to let everybody do everything", advice)
 }
 
-// isExempt reports whether a release before 0.7.0 has created a data directory. Its node may have always run
-// with unsafe settings, so it only logs a warning about them, and an upgrade does not stop it.
-func isExempt(folder string) bool {
-	_, err := os.Stat(filepath.Join(folder, server.CheckedFile))
-	return errors.Is(err, fs.ErrNotExist) && !IsNewDirectory(folder)
-}
-
-// markChecked keeps a new data directory from becoming exempt. It must precede the node's first start.
-func markChecked(folder string) error {
-	if !IsNewDirectory(folder) {
-		return nil
-	}
-	private.AdoptEmpty(folder) // With the mark, it is no longer empty.
-	if err := os.MkdirAll(folder, private.DirMode); err != nil {
-		return err
-	}
-	// The node syncs the directory when it stores its identity.
-	return os.WriteFile(filepath.Join(folder, server.CheckedFile), nil, private.FileMode)
-}
-
-// IsNewDirectory reports whether no node has started with a data directory yet.
+// IsNewDirectory reports whether a directory has no data of a node.
 func IsNewDirectory(folder string) bool {
-	if _, err := os.Stat(filepath.Join(folder, server.RestoredFile)); err == nil {
-		return true
-	}
 	for _, copied := range []string{"identity", filepath.Join("raft", "identity")} {
 		if _, err := os.Stat(filepath.Join(folder, copied)); !errors.Is(err, fs.ErrNotExist) {
 			return false

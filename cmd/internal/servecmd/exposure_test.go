@@ -52,17 +52,8 @@ func TestExposure(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(config.Data, "identity"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := checkExposure(config); err != nil {
-				t.Errorf("a folder of an earlier release: %v", err)
-			}
-			if err := os.WriteFile(filepath.Join(config.Data, server.CheckedFile), nil, 0o600); err != nil {
-				t.Fatal(err)
-			}
 			if err := checkExposure(config); (err != nil) != (test.want != nil) {
-				t.Errorf("a later start: %v", err)
-			}
-			if problem, _ := config.Exposure(); (problem != "") != (test.want != nil) {
-				t.Errorf("a folder with data has the warning %q", problem)
+				t.Errorf("a folder with data: %v", err)
 			}
 		})
 	}

@@ -45,7 +45,7 @@ func (c *serve) applySecure(cmd *cobra.Command) error {
 
 // checkTokenScope refuses to start a node that accepts tokens of any issuer or audience.
 func checkTokenScope(config server.Config) error {
-	if err := config.CheckTokenScope(); err != nil && !isExempt(config.Data) {
+	if err := config.CheckTokenScope(); err != nil {
 		return command.WithHint(err, "use -c NAME=VALUE with the values of the claims iss and aud in your provider's tokens")
 	}
 	return nil
@@ -199,7 +199,7 @@ func (l *localCluster) protect(g *cli.Globals) (err error) {
 		l.Extra = append([]string{"--certs", l.certs, "--auth", "required"}, l.Extra...)
 	} else if l.insecure {
 		l.Extra = append([]string{"--insecure"}, l.Extra...)
-	} else if len(l.Extra) == 0 && !network.IsLoopback(l.Kafka(1)) && !isExempt(l.Directory(1)) {
+	} else if len(l.Extra) == 0 && !network.IsLoopback(l.Kafka(1)) {
 		return command.WithHint(fmt.Errorf("other machines can reach %s, and TLS and a login are not required", l.Host),
 			"add --secure, which sets up both, or --insecure to let everybody do everything")
 	}

@@ -59,7 +59,7 @@ func TestEnsureCertificates(t *testing.T) {
 	}
 }
 
-func TestNewNodeRequiresIssuerAndAudience(t *testing.T) {
+func TestNodeRequiresIssuerAndAudience(t *testing.T) {
 	const issuer, audience = "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience"
 	for _, test := range []struct{ issuer, audience, missing string }{
 		{"", "stela", issuer},
@@ -77,7 +77,7 @@ func TestNewNodeRequiresIssuerAndAudience(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(config.Data, "identity"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := checkTokenScope(config); err != nil {
+		if err := checkTokenScope(config); (err != nil) != (test.missing != "") {
 			t.Errorf("an existing node with %+v: %v", test, err)
 		}
 	}

@@ -363,9 +363,6 @@ const voteNeededRetryInterval = 5 * time.Second
 // newNode starts a node. While the node cannot rejoin because the others need its vote, it tries again. It returns nil if
 // ctx ends before the node has started.
 func newNode(ctx context.Context, config server.Config) (*server.Server, error) {
-	if err := markChecked(config.Data); err != nil {
-		return nil, err
-	}
 	for {
 		node, err := server.New(config)
 		needed, waits := errors.AsType[*server.VoteNeededError](err)
