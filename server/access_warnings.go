@@ -13,7 +13,7 @@ import (
 // maxUnmatchableWarnings bounds the log lines about ACLs that no certificate matches.
 const maxUnmatchableWarnings = 20
 
-// warnAboutOAuth warns about token settings that are incomplete or have no effect.
+// warnAboutOAuth warns about token settings that have no effect.
 func (s *Server) warnAboutOAuth() {
 	oauth := s.config.oauth()
 	switch {
@@ -22,10 +22,6 @@ func (s *Server) warnAboutOAuth() {
 		s.logger.Warn("the settings sasl.oauthbearer.* have no effect because authentication is off", "to_require", "--auth required")
 	case oauth.KeysURL == "":
 		s.logger.Warn("no tokens are accepted because the provider's keys are not configured", "set", meta.KeyOAuthKeysURL)
-	default:
-		if err := s.config.CheckTokenScope(); err != nil {
-			s.logger.Warn(err.Error())
-		}
 	}
 }
 
@@ -40,12 +36,12 @@ func (s *Server) warnAboutSuperUsers(superUsers []access.Principal) {
 }
 
 // warnAboutCertificateUsers warns about surprises of the default mapping from certificates to users.
-func (s *Server) warnAboutCertificateUsers(control *access.Control) {
+func (s *Server) warnAboutCertificateUsers(control *access.Control, mapping access.PrincipalMapping) {
 	if _, hasRules := s.config.BrokerConfigs[meta.KeyPrincipalMappingRules]; hasRules || control == nil || s.config.ClientCerts == ClientCertsNone {
 		return
 	}
 	superUsers := control.Authorizer.SuperUsers
-	if foreign := s.certificates.ForeignCAs(); len(foreign) > 0 && len(superUsers) > 0 {
+	if foreign := s.certificates.ForeignCAs(); len(foreign) > 0 && len(superUsers) > 0 && s.config.namesSuperUsers() {
 		s.logger.Warn("every certificate of these CAs whose common name is that of a super user may do everything: "+
 			"set "+meta.KeyPrincipalMappingRules+" to accept only your own subjects", "cas", foreign, meta.KeySuperUsers, superUsers)
 	}
@@ -57,14 +53,14 @@ func (s *Server) warnAboutCertificateUsers(control *access.Control) {
 	// Ends when the node knows the ACLs, or with Close.
 	s.serving.Go(func() {
 		if s.broker.Metadata().AwaitMetadata(ctx); ctx.Err() == nil {
-			s.warnAboutUnmatchable(control.Authorizer.Rules(), superUsers)
+			s.warnAboutUnmatchable(mapping, control.Authorizer.Rules(), superUsers)
 		}
 	})
 }
 
 // warnAboutUnmatchable names the principals of ACLs and super users that are written as a subject,
 // although the user of a certificate is its common name.
-func (s *Server) warnAboutUnmatchable(rules *access.Rules, superUsers []access.Principal) {
+func (s *Server) warnAboutUnmatchable(mapping access.PrincipalMapping, rules *access.Rules, superUsers []access.Principal) {
 	acls := map[access.Principal]int{}
 	for _, p := range superUsers {
 		acls[p] = 0
@@ -77,7 +73,7 @@ func (s *Server) warnAboutUnmatchable(rules *access.Rules, superUsers []access.P
 	}
 	found := 0
 	for _, p := range slices.Sorted(maps.Keys(acls)) {
-		instead, unmatchable := access.Unmatchable(p)
+		instead, unmatchable := mapping.Unmatchable(p)
 		if !unmatchable {
 			continue
 		}

@@ -49,7 +49,8 @@ func TestAccessWarningsAtStart(t *testing.T) {
 		want      string           // in the only warning; empty: there is none
 	}{
 		"defaults":              {principal: "User:alice"},
-		"company CA":            {otherCAs: []string{"corp"}, want: "corp CA"},
+		"company CA":            {otherCAs: []string{"corp"}, principal: "User:CN=admin,OU=Wiki"},
+		"company CA and names":  {otherCAs: []string{"corp"}, configs: map[string]string{meta.KeySuperUsers: "User:ops"}, want: "corp CA"},
 		"company CA with rules": {otherCAs: []string{"corp"}, principal: "User:O=Corp,CN=alice", configs: map[string]string{meta.KeyPrincipalMappingRules: rules}},
 		"ACL of a subject":      {principal: "User:O=Corp,CN=alice", want: "use=User:alice"},
 		"ACL of a cut name":     {principal: `User:Smith\`, want: "Smith"},
@@ -57,8 +58,6 @@ func TestAccessWarningsAtStart(t *testing.T) {
 		"super user's type":     {configs: map[string]string{meta.KeySuperUsers: "user:root"}, want: "user:root"},
 		"super users as a list": {configs: map[string]string{meta.KeySuperUsers: "User:a, User:b"}, want: "User:a, User:b"},
 		"space in a super user": {configs: map[string]string{meta.KeySuperUsers: "User:a; User: b"}, want: "User: b"},
-		"no issuer":             {configs: map[string]string{meta.KeyOAuthKeysURL: keys, meta.KeyOAuthAudience: "stela"}, want: meta.KeyOAuthIssuer},
-		"no audience":           {configs: map[string]string{meta.KeyOAuthKeysURL: keys, meta.KeyOAuthIssuer: "id"}, want: meta.KeyOAuthAudience},
 		"no keys":               {configs: map[string]string{meta.KeyOAuthIssuer: "id"}, want: meta.KeyOAuthKeysURL},
 		"issuer and audience":   {configs: map[string]string{meta.KeyOAuthKeysURL: keys, meta.KeyOAuthIssuer: "id", meta.KeyOAuthAudience: "stela"}},
 	} {

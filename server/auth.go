@@ -43,7 +43,16 @@ func (c Config) principalMapping() (access.PrincipalMapping, error) {
 	if text, set := c.BrokerConfigs[meta.KeyPrincipalMappingRules]; set {
 		return access.ParsePrincipalMapping(text)
 	}
+	if !c.namesSuperUsers() {
+		return access.ReservingPrincipalMapping(), nil
+	}
 	return access.DefaultPrincipalMapping(), nil
+}
+
+// namesSuperUsers reports whether the operator has chosen the super users; see access.Administrator.
+func (c Config) namesSuperUsers() bool {
+	_, set := c.BrokerConfigs[meta.KeySuperUsers]
+	return set
 }
 
 // superUsers returns those who may do everything.
@@ -75,7 +84,7 @@ func (c Config) oauth() access.OAuthConfig {
 
 // CheckTokenScope returns an error if the node accepts tokens of an OpenID provider without
 // checking both their issuer and their audience. Providers sign for many tenants and applications
-// with the same keys. New only logs this error, so that existing nodes keep starting.
+// with the same keys. New returns this error too.
 func (c Config) CheckTokenScope() error {
 	oauth := c.oauth()
 	var missing []string
@@ -117,7 +126,7 @@ func (s *Server) openAccess() (*access.Control, error) {
 	if err != nil {
 		return nil, err
 	}
-	authenticator.Clock = s.broker.Now
+	authenticator.Clock, authenticator.ReservesAdministrator = s.broker.Now, !s.config.namesSuperUsers()
 	if oauth := s.config.oauth(); oauth.KeysURL != "" {
 		if authenticator.OAuth, err = access.NewOAuth(oauth); err != nil {
 			return nil, err
@@ -146,7 +155,7 @@ func (s *Server) openAccess() (*access.Control, error) {
 		s.addCloser("lease of the access rules", control.Lease.Close)
 	}
 	s.warnAboutSuperUsers(superUsers)
-	s.warnAboutCertificateUsers(control)
+	s.warnAboutCertificateUsers(control, mapping)
 	return control, nil
 }
 

@@ -32,11 +32,11 @@ func TestToken(t *testing.T) {
 	}
 	write("ca.pem", ca)
 	issuer := testtoken.New(t, "k")
-	token := func(lifetime time.Duration) []byte { return []byte(issuer.Token("admin", lifetime) + "\n") }
+	token := func(lifetime time.Duration) []byte { return []byte(issuer.Token("ops", lifetime) + "\n") }
 	valid, expired := write("valid", token(time.Hour)), write("expired", token(-time.Hour))
 	c := newTestCluster(t, 1, "--certs", folder, "--auth", "required",
 		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+testtoken.KeysFile(t, issuer), "-c", "sasl.oauthbearer.expected.audience=stela",
-		"-c", "sasl.oauthbearer.expected.issuer=test")
+		"-c", "sasl.oauthbearer.expected.issuer=test", "-c", "super.users=User:admin;User:ops")
 	c.loginAs(folder)
 	c.StartAll()
 	with := func(token string, args ...string) []string {

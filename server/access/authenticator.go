@@ -28,6 +28,8 @@ type Authenticator struct {
 	OAuth *OAuth
 	// Clock tells until when tokens are valid; nil: time.Now.
 	Clock func() time.Time
+	// ReservesAdministrator keeps tokens from logging in as Administrator.
+	ReservesAdministrator bool
 
 	rules  func() *Rules // the present ones
 	secret []byte        // of this process

@@ -75,7 +75,7 @@ func FuzzPrincipalMapping(f *testing.F) {
 	f.Add(`RULE:.*/ANONYMOUS/`, name)
 	f.Add("DEFAULT", []byte(`CN=a\,b,O=x`))
 	f.Fuzz(func(t *testing.T, rules string, subject []byte) {
-		Unmatchable(UserPrincipal(string(subject))) // It parses the text of a subject, and must not panic.
+		DefaultPrincipalMapping().Unmatchable(UserPrincipal(string(subject))) // It parses the text of a subject, and must not panic.
 		mapping, err := ParsePrincipalMapping(rules)
 		if err != nil {
 			mapping = DefaultPrincipalMapping()

@@ -119,7 +119,7 @@ func (a *Authenticator) CheckToken(ctx context.Context, token string) (Principal
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("%w: %w", ErrAuthentication, err)
 	}
-	return UserPrincipal(user), time.Now().Add(expires.Sub(now)), nil
+	return UserPrincipal(a.tokenUser(user)), time.Now().Add(expires.Sub(now)), nil
 }
 
 // ClaimedUser returns the user that a token names, without verifying the token. It is for the audit
@@ -157,7 +157,7 @@ func (e *oauthExchange) step(ctx context.Context, client []byte) (server []byte,
 		e.refusal = err
 		return []byte(`{"status":"invalid_token"}`), login{user: e.authenticator.ClaimedUser(token)}, err
 	}
-	if actFor != "" && actFor != principal.Name() {
+	if actFor != "" && e.authenticator.tokenUser(actFor) != principal.Name() {
 		return nil, login{user: principal.Name()}, errors.New("nobody may act for another user")
 	}
 	return nil, login{user: principal.Name(), expires: expires}, nil

@@ -21,7 +21,7 @@ type mappingRule func(s *subject) (name string, matches bool)
 
 func wholeSubject(s *subject) (string, bool) { return s.text, true }
 
-// DefaultPrincipalMapping returns the mapping of a node without ssl.principal.mapping.rules. The
+// DefaultPrincipalMapping returns the mapping of a node with super.users but without mapping rules. The
 // user is the subject's common name, or the whole subject if no common name identifies it.
 func DefaultPrincipalMapping() PrincipalMapping {
 	return PrincipalMapping{(*subject).commonName, wholeSubject}
@@ -99,6 +99,10 @@ func (m PrincipalMapping) Principal(certificate *x509.Certificate) Principal {
 	if err != nil {
 		return Nobody
 	}
+	return m.user(s)
+}
+
+func (m PrincipalMapping) user(s *subject) Principal {
 	for _, rule := range m {
 		name, matches := rule(s)
 		switch {
@@ -117,15 +121,15 @@ func (m PrincipalMapping) Principal(certificate *x509.Certificate) Principal {
 var subjectFragment = regexp.MustCompile(`\\([ #,+"\\<>;]|$)|\+([A-Z]+|[0-9.]+)=`)
 
 // Unmatchable reports whether a principal looks like a certificate's subject, or a part of one, but
-// is not what the default mapping yields for that subject. If the principal is a whole subject,
-// instead is its user under the default mapping.
-func Unmatchable(p Principal) (instead Principal, unmatchable bool) {
+// is not what the mapping yields for that subject. If the principal is a whole subject, instead is
+// its user.
+func (m PrincipalMapping) Unmatchable(p Principal) (instead Principal, unmatchable bool) {
 	s, isSubject := subjectFromText(p.Name())
 	if !isSubject {
 		return "", p.Name() == "" || subjectFragment.MatchString(p.Name())
 	}
-	if name, found := s.commonName(); found {
-		return UserPrincipal(name), true
+	if user := m.user(s); user != p {
+		return user, true
 	}
 	return "", false
 }

@@ -89,12 +89,12 @@ func TestUnmatchablePrincipals(t *testing.T) {
 		"O=Corp,CN=alice": "User:alice", `CN=Smith\, John,O=Corp`: "User:Smith, John",
 		"1.2.840.113549.1.9.1=#0c0161,CN=alice": "User:alice",
 	} {
-		if instead, unmatchable := Unmatchable(UserPrincipal(name)); !unmatchable || instead != want {
+		if instead, unmatchable := DefaultPrincipalMapping().Unmatchable(UserPrincipal(name)); !unmatchable || instead != want {
 			t.Errorf("%s: %q, %t", name, instead, unmatchable)
 		}
 	}
 	for _, name := range []string{"alice", "*", "Smith, John", `CORP\alice`, "a+b@example.com", `OU=a\, b,O=Corp`, "UID=alice,CN=Users"} {
-		if _, unmatchable := Unmatchable(UserPrincipal(name)); unmatchable {
+		if _, unmatchable := DefaultPrincipalMapping().Unmatchable(UserPrincipal(name)); unmatchable {
 			t.Errorf("%s can match", name)
 		}
 	}

@@ -152,7 +152,7 @@ func (a *Authenticator) newSCRAM(m Mechanism) (*scramExchange, error) {
 		if e.byToken {
 			var t *Token
 			if c, t = a.tokenCredential(m, user); t != nil {
-				e.login = login{user: t.Owner.Name(), expires: time.Now().Add(t.Expires.Sub(a.now())), token: t.ID}
+				e.login = login{user: a.tokenUser(t.Owner.Name()), expires: time.Now().Add(t.Expires.Sub(a.now())), token: t.ID}
 			}
 		} else {
 			c = a.credential(m, user)

@@ -14,7 +14,7 @@ func TestTokens(t *testing.T) {
 	issuer := testtoken.New(t, "k")
 	name := testtoken.KeysFile(t, issuer)
 	accept := func(c *server.Config) {
-		c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthAudience: "stela"}
+		c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthAudience: "stela", meta.KeyOAuthIssuer: "test"}
 	}
 	withSecuredNode(t, func(n *securedNode) {
 		issue := func(lifetime time.Duration) string { return issuer.Token("alice", lifetime) }

@@ -28,7 +28,10 @@ func acceptTokens(t *testing.T) (change func(*server.Config), issue func(user st
 	issuer := testtoken.New(t, "k")
 	name := testtoken.KeysFile(t, issuer)
 	change = func(c *server.Config) {
-		c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthAudience: "stela", meta.KeyOAuthClockSkew: "0"}
+		c.BrokerConfigs = map[string]string{
+			meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthAudience: "stela", meta.KeyOAuthIssuer: "test", meta.KeyOAuthClockSkew: "0",
+			meta.KeySuperUsers: "User:admin", // Otherwise no token is the administrator.
+		}
 	}
 	return change, issuer.Token
 }

@@ -228,9 +228,9 @@ func brokerKeys() []ConfigKey {
 		},
 		{
 			Name: KeyOAuthAudience, Type: TypeList, Default: "",
-			Documentation: "A token must name one of these audiences. A new node that accepts tokens requires one. If the list is empty, only tokens without an audience are accepted.",
+			Documentation: "A token must name one of these audiences. A node that accepts tokens requires one.",
 		},
-		{Name: KeyOAuthIssuer, Type: TypeString, Null: true, Documentation: "The issuer that a token must name. A new node that accepts tokens requires it."},
+		{Name: KeyOAuthIssuer, Type: TypeString, Null: true, Documentation: "The issuer that a token must name. A node that accepts tokens requires it."},
 		{
 			Name: KeyOAuthKeysURL, Type: TypeString, hidden: true, Null: true,
 			Documentation: "The https:// or file:// URL of the OpenID provider's keys (JWKS). Setting it enables OAUTHBEARER logins.",
@@ -246,7 +246,7 @@ func brokerKeys() []ConfigKey {
 		},
 		{
 			Name: KeySuperUsers, Type: TypeString, hidden: true, Default: "User:admin",
-			Documentation: "The users that have full access regardless of ACLs, separated by semicolons.",
+			Documentation: "The users that have full access regardless of ACLs, separated by semicolons. Unless it is set, no token logs in as admin, and without mapping rules only the certificate for exactly CN=admin does.",
 		},
 		{
 			Name: KeyTransactionMaxTimeoutMs, Type: TypeInt, Default: "900000", check: atLeast(1),
