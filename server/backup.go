@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // minBackupRetention leaves a new chain the time to finish before the next one is due.
@@ -43,6 +44,7 @@ func (b Backup) open() (blob.Store, error) {
 // openBackup must be called before replication starts.
 func (s *Server) openBackup(cold blob.Store) error {
 	s.backupSource = &backup.Source{Replication: s.replication, Log: s.log, Index: s.index, View: s.broker.View, Clock: s.broker.Clock(), Tier: cold}
+	s.backupSource.OpenWithoutACL = isTrue(s.config.brokerValue(meta.KeyAllowEveryone))
 	config := s.config.Backup
 	store, err := config.open()
 	if store != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
@@ -45,6 +46,9 @@ type RestoreConfig struct {
 	// store or was created after the point. Its error ends the restore. Without it, the first such erasure
 	// does. It is a pointer so that programs can compare configs.
 	Unerased *func(topic string, e backup.Erasure) error
+	// WithRevoked keeps the users, passwords, ACLs and delegation tokens of the point. Otherwise the result has
+	// only the access that the backup's newest point still grants, with the passwords of that point.
+	WithRevoked bool
 	// TakeOver, if set, replaces the cluster that was backed up, and those that came from it.
 	TakeOver *TakeOver
 }
@@ -55,6 +59,10 @@ type Restored struct {
 	// LaterErasures counts the streams whose events were erased after the point, and now are in the result too.
 	LaterErasures int
 	ColdBytes     int64 // of the slices
+	// Revocations came after the point and up to NewestPoint. The restore has repeated them, unless it was
+	// WithRevoked. In that case NewestPoint is zero if the backup is too damaged to tell.
+	Revocations []access.Revocation
+	NewestPoint time.Time
 }
 
 // Restore makes a directory the only node of a new cluster, with the data of a backup. Other nodes may
@@ -80,6 +88,10 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if err != nil {
 		return nil, err
 	}
+	r := restorer{ctx: ctx, from: from, config: config, supersedes: supersedes, target: tier.Target{Store: cold}}
+	if err := r.readNewestAccess(); err != nil {
+		return nil, err
+	}
 	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
 		return nil, err
 	}
@@ -92,7 +104,6 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if err != nil {
 		return nil, err
 	}
-	r := restorer{ctx: ctx, from: from, config: config, supersedes: supersedes, target: tier.Target{Store: cold}}
 	if err := r.checkTier(interrupted); err != nil {
 		return nil, err
 	}
@@ -123,7 +134,8 @@ func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
 	if errors.Is(err, iofs.ErrNotExist) || replication.IsEmptiedBySetAside(names) {
 		return nil, nil
 	}
-	harmless := []string{"lost+found", "LOCK", CheckedFile, "restoring.new"} // of a new file system, a failed start, or a restore that was killed at once
+	// These come from a new file system, a failed start (of release 0.7.0 for "checked"), or a restore that was killed at once.
+	harmless := []string{"lost+found", "LOCK", "checked", "restoring.new"}
 	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(harmless, name) }) {
 		return nil, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir)
 	}
@@ -140,6 +152,9 @@ type restorer struct {
 	freeBytes  int64 // of the disk, before the log was opened
 	node       *stoppedNode
 	log        *log.Log // of node, during withBroker
+
+	newest      *backup.Point // of the backup
+	newestRules *access.Rules // of newest; nil if there are no later revocations to look for
 
 	target   tier.Target // without a Store if there is no tier
 	reserved bool        // The target is this restore's.
@@ -207,6 +222,9 @@ func (r *restorer) complete(restored *recovery.Restored) error {
 		}
 	}
 	if err := r.moveTier(restored); err != nil {
+		return err
+	}
+	if err := r.revokeLater(restored); err != nil { // Since moveTier, an interrupted restore discards the index.
 		return err
 	}
 	return r.eraseLater(restored)

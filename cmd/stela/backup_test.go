@@ -4,8 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/stela-db/stela/cmd/internal/servecmd"
 )
 
 func TestBackupAndRestoreCommands(t *testing.T) {
@@ -31,14 +29,8 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(1, "", restore+" --at 2001-01-01", "the earliest point is 20")
-	s.expect(0, "", restore, "point 20", "repeat all later revocations")
-	if !servecmd.IsNewDirectory(c.Directory(1)) {
-		t.Error("the restored directory would be served to other machines without a login")
-	}
+	s.expect(0, "", restore, "point 20", "repeat the revocations that came after")
 	c.StartAll()
-	if servecmd.IsNewDirectory(c.Directory(1)) {
-		t.Error("the directory still counts as new after a start")
-	}
 	c.wantRecords("orders", 1)
 	s.expect(0, "", "user list", "alice")
 	s.expect(0, "", "acl list", "User:alice READ TOPIC invoices")

@@ -26,6 +26,11 @@ type pattern struct {
 
 func (a *ACL) pattern() pattern { return pattern{a.Resource, a.Pattern, a.Name} }
 
+// namesAuditLog reports whether the ACL is of the only kind that can allow access to the audit log.
+func (a *ACL) namesAuditLog() bool { return a.pattern() == pattern{Topic, Literal, AuditTopic} }
+
+func (r *Rules) hasACL(a *ACL) bool { return slices.Contains(r.acls[a.pattern()], *a) }
+
 // ACLs yields all ACLs, in no order.
 func (r *Rules) ACLs() iter.Seq[*ACL] {
 	return func(yield func(*ACL) bool) {
@@ -75,7 +80,7 @@ func (r *Rules) allows(p Principal, host string, o Operation, resource Resource)
 				if a.Permission == Deny {
 					return false
 				}
-				allowed = allowed || !resource.isAuditLog() || a.Pattern == Literal && a.Name == AuditTopic
+				allowed = allowed || !resource.isAuditLog() || a.namesAuditLog()
 			}
 		}
 	}

@@ -116,6 +116,8 @@ type Point struct {
 
 	// Addresses are the nodes' cluster addresses, at which a take-over asks whether the cluster still works.
 	Addresses map[int32]string `json:"addresses,omitempty"`
+	// OpenWithoutACL is the uploading node's allow.everyone.if.no.acl.found, with which a missing ACL grants access.
+	OpenWithoutACL bool `json:"openWithoutACL,omitempty"`
 }
 
 // LacksSlices reports whether a restore keeps records on the disk that the cluster had in its tier.

@@ -77,14 +77,24 @@ func OpenChain(ctx context.Context, store blob.Store, name string, at time.Time)
 // RelatedClusters returns the IDs of the point's cluster, and of those in the location that came from it through
 // restores and recoveries. One of them is the cluster that a restore of the point replaces.
 func (r *Reader) RelatedClusters() []string {
+	return r.reachableClusters(clusterChains.cameFrom)
+}
+
+// clusters returns the chains by the IDs of their clusters.
+func (r *Reader) clusters() map[string]clusterChains {
 	clusters := map[string]clusterChains{}
 	for _, c := range r.chains {
 		clusters[c.Cluster] = append(clusters[c.Cluster], c)
 	}
-	related := []string{r.Cluster}
+	return clusters
+}
+
+// reachableClusters returns the ID of the point's cluster, and of each that is linked to one in the result.
+func (r *Reader) reachableClusters(isLinked func(other, known clusterChains) bool) []string {
+	clusters, related := r.clusters(), []string{r.Cluster}
 	for i := 0; i < len(related); i++ {
 		for id, chains := range clusters {
-			if ancestor := clusters[related[i]]; len(ancestor) > 0 && !slices.Contains(related, id) && chains.cameFrom(ancestor) {
+			if known := clusters[related[i]]; len(known) > 0 && !slices.Contains(related, id) && isLinked(chains, known) {
 				related = append(related, id)
 			}
 		}

@@ -44,6 +44,8 @@ type Source struct {
 	Clock       Clock
 	Tier        blob.Store // nil without one
 
+	OpenWithoutACL bool // as in Point
+
 	mu     sync.Mutex // guards latest
 	latest time.Time
 }

@@ -80,21 +80,30 @@ func (r *Reader) findInChain(c *Chain, name string) (found []TopicPoint, _ error
 // topicID returns the topic that has a name at the point, or zero, and an entry of the metadata since
 // which that has not changed.
 func (r *Reader) topicID(name string) (id record.TopicID, since record.Index, err error) {
-	machine, shard, state := meta.New(meta.Config{}), r.Shard(record.Metadata), r.Shards[record.Metadata].State.Index
-	current := func() record.TopicID {
-		if topic := machine.View().TopicByName(name); topic != nil {
-			return topic.ID
+	since = r.Shards[record.Metadata].State.Index
+	err = r.eachView(func(at record.Index, view *meta.View) {
+		var now record.TopicID
+		if topic := view.TopicByName(name); topic != nil {
+			now = topic.ID
 		}
-		return record.TopicID{}
-	}
-	err = shard.State(func(_ record.Index, export io.Reader) error {
+		if now != id {
+			id, since = now, at
+		}
+	})
+	return id, since, err
+}
+
+// eachView visits the metadata of the point's snapshot, and the metadata after each later entry.
+func (r *Reader) eachView(visit func(at record.Index, view *meta.View)) error {
+	machine, shard, state := meta.New(meta.Config{}), r.Shard(record.Metadata), r.Shards[record.Metadata].State.Index
+	err := shard.State(func(_ record.Index, export io.Reader) error {
 		return index.ScanExport(record.Metadata, export, machine.Load)
 	})
 	if err != nil {
-		return id, 0, err
+		return err
 	}
-	id, since = current(), state
-	err = shard.Entries(state+1, r.Shards[record.Metadata].Index, func(entries []log.Entry) error {
+	visit(state, machine.View())
+	return shard.Entries(state+1, r.Shards[record.Metadata].Index, func(entries []log.Entry) error {
 		for _, e := range entries {
 			if e.Kind != kindCommand {
 				continue
@@ -102,13 +111,10 @@ func (r *Reader) topicID(name string) (id record.TopicID, since record.Index, er
 			if err := replayMetadata(machine, e); err != nil {
 				return err
 			}
-			if now := current(); now != id {
-				id, since = now, e.Index
-			}
+			visit(e.Index, machine.View())
 		}
 		return nil
 	})
-	return id, since, err
 }
 
 func replayMetadata(machine *meta.StateMachine, e log.Entry) error {

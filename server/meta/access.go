@@ -42,11 +42,16 @@ func (m *StateMachine) alterAccess(r *AlterAccess) ([][]byte, Response, error) {
 	if len(changed) == 0 {
 		return nil, nil, nil
 	}
+	return [][]byte{AccessRecord(changed)}, nil, nil
+}
+
+// AccessRecord returns the record that changes rows of access.Rules.
+func AccessRecord(changed []access.Row) []byte {
 	entry := binary.AppendUvarint([]byte{recordAccess}, uint64(len(changed)))
 	for _, row := range changed {
 		entry = appendAccessRow(entry, row)
 	}
-	return [][]byte{entry}, nil, nil
+	return entry
 }
 
 // appendAccessRow appends the key, and the value with a one before it, or a zero when there is none.

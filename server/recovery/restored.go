@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
@@ -31,6 +32,13 @@ func OpenRestored(db *index.Index, dataShards int) (*Restored, error) {
 
 // View returns the metadata of the backup.
 func (r *Restored) View() *meta.View { return r.view }
+
+// AlterAccess changes users, ACLs and delegation tokens. View does not show the change.
+func (r *Restored) AlterAccess(changed []access.Row) error {
+	return r.update(func(batch *index.Batch) error {
+		return r.metadata.Replay(meta.AccessRecord(changed), rowWriter(batch, record.Metadata))
+	})
+}
 
 // Erase hides a stream's events below a version, as far as the backup has them, and reports whether any
 // were not erased yet. The node redacts them once it runs.

@@ -14,16 +14,13 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/backup"
 )
 
 // restoreGC is the garbage collector's headroom during a restore, in percent. The heap is a few large
 // buffers, which cost almost nothing to mark, and the default would let it grow to twice their size.
 const restoreGC = 20
-
-// accessWarning is printed for every restore, because even the newest point may precede a revocation.
-const accessWarning = "users, passwords, ACLs and delegation tokens are as they were at the point; " +
-	"deleted users and old passwords work again, so repeat all later revocations before clients can connect"
 
 type restoreReport struct {
 	Point         string `json:"point"`
@@ -37,6 +34,9 @@ type restoreReport struct {
 	LaterErasures int    `json:"laterErasures"`
 	TakeOver      bool   `json:"takeOver"`
 	Access        string `json:"access"`
+
+	Revocations []access.Revocation `json:"revocations"` // after the point
+	WithRevoked bool                `json:"withRevoked"` // They were not repeated.
 }
 
 // NewRestore returns the command 'stela restore'.
@@ -57,8 +57,10 @@ empty directories. Retention is paused, so that old records do not expire before
 you have seen them. The cold records of tiered topics go to --tier, which must be
 empty; the old cluster's tier is not needed.
 
-Users, passwords and ACLs also return to their state at the printed time. Repeat
-all later revocations before clients can connect.
+Access that was revoked since then stays revoked. The directory gets only the
+users, permissions and delegation tokens that the backup's newest point still
+has, with the newest passwords, and the command lists what it has changed. To
+undo a mistaken revocation, add --with-revoked.
 
 Add --take-over if the old nodes may return. They then stop when they find a node
 of the new cluster at the address of one of theirs, and keep their data. A
@@ -95,6 +97,7 @@ take-over is refused while they have a leader. Leave the flag out for a drill.
 	flags.StringVar(&config.Data, "data", "", "the data `directory`, which must be empty or new")
 	flags.StringVar(&config.Tier.Location, "tier", "", "an empty `location` for the new cluster's tier")
 	flags.Int32Var(&config.Node, "node", server.DefaultNode, "the number of the node that will use the directory")
+	flags.BoolVar(&config.WithRevoked, "with-revoked", false, "also bring back the users, passwords, ACLs and delegation tokens that were revoked after the point")
 	flags.BoolVar(&takeOver, "take-over", false, "make the nodes of the old cluster stop when they return")
 	flags.BoolVar(&skipUnresolved, "skip-unresolved", false, "with --take-over, take the old nodes for gone if their names cannot be looked up")
 	return cmd
@@ -117,7 +120,8 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	r := restoreReport{
 		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
-		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: accessWarning,
+		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: describeAccess(restored, config.WithRevoked),
+		Revocations: append([]access.Revocation{}, restored.Revocations...), WithRevoked: config.WithRevoked,
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
@@ -131,6 +135,12 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	}
 	t.Add("later erasures", r.LaterErasures)
 	t.Add("access", r.Access)
+	for _, revocation := range r.Revocations {
+		if r.WithRevoked {
+			revocation.Action = "not " + revocation.Action
+		}
+		t.Add(revocation.Action, revocation.What)
+	}
 	if r.TakeOver {
 		flags += " --raft " + cmp.Or(from.Addresses[r.Node], "ADDRESS_OF_AN_OLD_NODE")
 		t.Add("take-over", fmt.Sprintf("the old nodes stop when they reach this node at the --raft address of their node %d, and keep their data; until then they may take writes", r.Node))
@@ -144,6 +154,18 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.Print(r, t)
+}
+
+// describeAccess says up to when the restored access has the revocations.
+func describeAccess(restored *server.Restored, withRevoked bool) string {
+	if withRevoked {
+		return "as at the point; before clients can connect, repeat the later revocations that were no mistake"
+	}
+	text := "only what the newest point grants; repeat the revocations that came after " + backup.FormatTime(restored.NewestPoint)
+	if len(restored.Revocations) > 0 {
+		text += "; --with-revoked leaves out the changes below"
+	}
+	return text
 }
 
 // shellWord quotes a text that a shell would split or expand, such as a URL with parameters.

@@ -139,6 +139,8 @@ func (r Request) RestoreScratch(ctx context.Context, parent string) (restored of
 
 func (r Request) explain(err error) error {
 	switch {
+	case errors.Is(err, server.ErrRevocationsUnknown):
+		return command.WithHint(err, "add --with-revoked, and repeat the revocations before clients can connect")
 	case errors.Is(err, backup.ErrDamaged) && (tier.IsLost(err) || strings.Contains(err.Error(), "slices/")):
 		return command.WithHint(err, "if the old tier still exists, run 'stela backup verify BACKUP --repair-from OLD_TIER'; a chain that was moved needs slices/ beside it")
 	case errors.Is(err, backup.ErrDamaged):
