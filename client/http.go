@@ -255,7 +255,9 @@ func (c *Client) retryHTTP(ctx context.Context, try func(ctx context.Context, ad
 		if isSetupError(err) {
 			return httpResponse{}, fmt.Errorf("%s: %w", address, err)
 		}
-		c.config.Logger.Debug("a request is retried", "error", err)
+		if ctx.Err() == nil {
+			c.config.Logger.Debug("a request is retried", "error", err)
+		}
 		wait := backoff
 		if got.status == http.StatusTooManyRequests {
 			wait = max(wait, got.retryAfter())

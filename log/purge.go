@@ -145,14 +145,20 @@ func (p *Purge) LastInRaftLog() record.Index {
 
 // Run seals the segment if it is active, and durably replaces its file. Reads of the removed
 // batches fail with ErrNotFound from then on. The error wraps ErrNeeded unless LastInRaftLog is 0.
-func (p *Purge) Run() error {
-	if i := p.LastInRaftLog(); i != 0 {
-		return fmt.Errorf("a follower may still ask for entry %d of shard %d: %w", i, p.shard.number, ErrNeeded)
+// The plans of other shards for the same segment share the copy.
+func (p *Purge) Run(others ...*Purge) error {
+	var edits []purgeEdit
+	for _, plan := range append([]*Purge{p}, others...) {
+		if i := plan.LastInRaftLog(); i != 0 {
+			return fmt.Errorf("a follower may still ask for entry %d of shard %d: %w", i, plan.shard.number, ErrNeeded)
+		}
+		edits = append(edits, plan.edits...)
 	}
+	slices.SortFunc(edits, func(a, b purgeEdit) int { return cmp.Compare(a.header.Position, b.header.Position) })
 	l := p.shard.log
 	err := p.shard.seal(p.segment)
 	if err == nil {
-		err = l.replaceSegment(p.segment, p.edits)
+		err = l.replaceSegment(p.segment, edits)
 	}
 	if err != nil && !l.isRemoved(p.segment, err) {
 		return fmt.Errorf("purge segment %d: %w", p.segment, err)
@@ -221,7 +227,9 @@ func (s *Shard) FinishPurging(mark uint64) error {
 // PurgeMark returns the last argument of FinishPurging, or 0.
 func (s *Shard) PurgeMark() (uint64, error) { return s.log.removed.stable.GetUint64(s.purgeKey()) }
 
-func (s *Shard) purgeKey() []byte { return fmt.Appendf(nil, "purged-%d", s.number) }
+// purgeKey differs from the key of 0.7.0, whose purges left most deleted topics in the log. A node
+// therefore repeats its last purge once after the upgrade.
+func (s *Shard) purgeKey() []byte { return fmt.Appendf(nil, "purged-all-%d", s.number) }
 
 // Imports counts how often a shard's old entries were copied from other nodes since Open. Such a
 // copy may bring purged batches back.

@@ -46,3 +46,18 @@ func TestReadersSayWhyTheyWait(t *testing.T) {
 		<-ended
 	}
 }
+
+func TestErasingAColdStreamBlamesNothing(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, "--tier", t.TempDir()+"/cold")
+	c.StartAll()
+	s := shellAt(t, c.Cluster)
+	s.expect(0, "", "topic create t --partitions 1 -c eventstore.enable=true -c remote.storage.enable=true -c local.retention.ms=0 -c segment.ms=1")
+	s.expect(0, "", "stream append t k -d 1")
+	s.await("tier verify", "slices 1,")
+	var problems testcluster.Output
+	terminal := &cli.Terminal{In: strings.NewReader(""), Out: io.Discard, Err: &problems, Getenv: s.getenv}
+	if status := run(t.Context(), terminal, strings.Fields("stream erase t k --before end --no-wait")); status != 0 || problems.String() != "" {
+		t.Errorf("got the status %d and the note %q", status, problems.String())
+	}
+}

@@ -71,4 +71,6 @@ const (
 	// CommandTimeBounds lowers the maximum timestamps of a partition's runs, and is alone in its entry:
 	// partition u32, first offset u64, then for each bound its last offset u64 and time u64.
 	CommandTimeBounds uint8 = 24
+	// CommandInTier records whether the tier may have objects of a partition: partition u32, has objects u8.
+	CommandInTier uint8 = 25
 )

@@ -113,6 +113,7 @@ var released = map[string]int64{
 	"CommandTierMarks":        22,
 	"CommandTimeBounds":       24,
 	"CommandErasure":          19,
+	"CommandInTier":           25,
 
 	"RowAborted":      'a',
 	"RowStreamStart":  'b',

@@ -52,10 +52,10 @@ const (
 	//
 	//	key:   partition u32
 	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed,
-	//	       32 has truncated streams, 64 has had slices, 128 its last run is placed),
+	//	       32 has truncated streams, 64 may have objects in the tier, 128 its last run is placed),
 	//	       log start u64, high watermark u64, entry u64, term u64, timestamp floor u64;
 	//	       while it is being indexed: the next offset to index u64;
-	//	       after a slice: the offset after the last one u64;
+	//	       with flag 64: the offset after the last slice, or 0 u64;
 	//	       after a rewrite: the body of CommandCompacted without the partition
 	RowPartition byte = 'p'
 	// RowQueue holds a queue's cursor in a partition. Offsets below it are settled, unless a

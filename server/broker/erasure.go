@@ -20,7 +20,8 @@ func (s *shard) newEraser() *erasure.Eraser {
 		Node: b.config.Node, Shard: s, Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication,
 		Tier: b.tier, View: b.View, Eraser: b.eraser, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
 		MaxRunBytes: b.config.Limits.MaxBatchBytes, MaxDecompressedBytes: b.config.Limits.MaxDecompressedBytes,
-		Reserve: func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
+		RemoveSegment: func(ctx context.Context, segment int64) bool { return b.cleaner.TryRemove(ctx, segment) },
+		Reserve:       func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
 	})
 }
 

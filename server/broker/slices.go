@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -32,6 +33,15 @@ func (b *Broker) newTier() *tier.Tier {
 
 // CanTier implements tier.Shard.
 func (s *shard) CanTier() bool { return s.supports(meta.Tiering) }
+
+// SetInTier implements tier.Shard.
+func (s *shard) SetInTier(ctx context.Context, generation uint64, partition record.Partition, inTier bool) error {
+	row, err := layout.ReadPartitionRow(s.broker.config.Index, s.id, partition)
+	if err != nil || row.InTier == inTier || !s.supports(meta.TrackedObjects) {
+		return err
+	}
+	return s.CommitIn(ctx, generation, layout.AppendInTier(nil, partition, inTier))
+}
 
 // ReadInOrder implements tier.Shard.
 func (s *shard) ReadInOrder(run *index.Run) (batches []byte, release func(), err error) {
@@ -109,12 +119,32 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	m.batch.Put(m.shard.id, layout.SliceKey(&run), slice.Append(nil))
 	floor := p.row.TimestampFloor
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
-		row.TimestampFloor, row.ColdEnd = floor, max(row.ColdEnd, slice.Last+1)
+		row.TimestampFloor, row.InTier, row.ColdEnd = floor, true, max(row.ColdEnd, slice.Last+1)
 		p.unchanged = min(p.unchanged, run.First)
 	})
 	size.finish(&run)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})
 	b.cleaner.OnDrop()
+	return nil
+}
+
+// applyInTier records whether the tier may have objects of a partition. Only a dropped one can leave the tier.
+func (m *shardStateMachine) applyInTier(e *replication.Committed, body []byte) error {
+	partition, inTier, err := layout.ParseInTier(body)
+	if err != nil {
+		return err
+	}
+	p := m.shard.broker.partitions.get(partition, m.shard)
+	if _, err := m.loadPartition(p); err != nil || !inTier && !p.row.Dropped {
+		return err
+	}
+	// No record changes, so the row keeps its entry. A newer one would make purges and removals wait for a snapshot.
+	before := p.row
+	m.putRow(p, cmp.Or(before.LastIndex, e.Index), func(row *layout.PartitionRow) {
+		if row.TimestampFloor, row.InTier = before.TimestampFloor, inTier; !inTier {
+			row.ColdEnd = 0
+		}
+	})
 	return nil
 }
 

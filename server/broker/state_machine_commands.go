@@ -88,6 +88,8 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.applyCompacted(e, command.Body)
 	case kinds.CommandConvert:
 		return m.applyConversion(e, command.Body)
+	case kinds.CommandInTier:
+		return m.applyInTier(e, command.Body)
 	case kinds.CommandTierMarks:
 		if len(command.Body) > 0 {
 			m.batch.Put(m.shard.id, []byte{kinds.RowTierMarks}, command.Body)

@@ -166,6 +166,8 @@ type Cleaner struct {
 	foundHolds         map[Hold]bool             // by the last pass and its retries
 	nextProducerExpiry time.Time                 // when idle producers are looked for next
 
+	// The fields below are guarded by working. Only the goroutine writes the last three.
+
 	events             eventSummaries
 	liveReferences     map[int64]liveReference       // by segment: why it could not be removed the last time
 	needsSnapshot      map[record.Shard]bool         // shards that may let go of segments once they have a newer snapshot

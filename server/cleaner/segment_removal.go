@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -36,11 +37,7 @@ func (c *Cleaner) removeSegments() error {
 	if err := c.removeDeadSegments(); err != nil || c.removalTimedOut || len(c.needsSnapshot) == 0 && c.neededByRaft == 0 {
 		return err
 	}
-	for id := range c.needsSnapshot {
-		if err := c.config.Replication.Group(id).Snapshot(); err != nil {
-			c.logCompactionError(id, err)
-		}
-	}
+	c.takeSnapshots()
 	for range 2 { // that Raft holds a segment shows only once the snapshots cover it
 		needed := c.neededByRaft
 		c.compactShards(min(needed, max(active-near, lastSettled(c.config.Log.Segments()))))
@@ -50,6 +47,41 @@ func (c *Cleaner) removeSegments() error {
 		}
 	}
 	return nil
+}
+
+// TryRemove removes a sealed segment if nothing in it is live, even one of those that Raft keeps for followers.
+// It reports whether it did. Any goroutine may call it.
+func (c *Cleaner) TryRemove(ctx context.Context, segment int64) bool {
+	select {
+	case c.working <- struct{}{}:
+		defer func() { <-c.working }()
+	case <-ctx.Done():
+		return false
+	}
+	for range 3 { // It may wait first for snapshots, and then for Raft.
+		clear(c.needsSnapshot)
+		switch err := c.removeIfDead(segment, false); {
+		case err == nil:
+			c.config.Logger.Info("segment removed", "segment", segment)
+			return true
+		case errors.Is(err, log.ErrNeeded):
+			c.compactShards(segment)
+		case len(c.needsSnapshot) > 0:
+			c.takeSnapshots()
+		default:
+			return false
+		}
+	}
+	return false
+}
+
+// takeSnapshots takes the snapshots for which dead segments wait.
+func (c *Cleaner) takeSnapshots() {
+	for id := range c.needsSnapshot {
+		if err := c.config.Replication.Group(id).Snapshot(); err != nil {
+			c.logCompactionError(id, err)
+		}
+	}
 }
 
 // compactShards has the Raft groups of all shards, the metadata's too, let go of the segments up to that number.

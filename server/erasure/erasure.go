@@ -6,7 +6,7 @@
 //     dead from then on.
 //  2. Each node purges the dead batches of event stores from its own segment files. It does not look
 //     for keys or offsets, so it also finds copies that were never committed. It spares only
-//     the copies that equal their live batches.
+//     the copies that equal their live batches. It also purges all that is left of deleted topics.
 //  3. When all nodes have been free of those batches at the same moment, none can get them back from
 //     another, and the leader marks the erasure as done.
 //
@@ -64,6 +64,8 @@ type Config struct {
 	View        func() *meta.View
 	// Eraser returns this node's eraser of a shard, or nil if that is not running yet.
 	Eraser func(record.Shard) *Eraser
+	// RemoveSegment is cleaner.Cleaner.TryRemove.
+	RemoveSegment func(ctx context.Context, segment int64) bool
 	// Reserve returns an error if some disk of the cluster has no room for that many bytes.
 	Reserve func(bytes int) error
 

@@ -91,11 +91,19 @@ func (l *leader) finish(ctx context.Context, generation uint64, erasures []layou
 
 // purgeTier returns the erasures whose events are in no object any more.
 func (l *leader) purgeTier(ctx context.Context, generation uint64, erasures []layout.Erasure) (purged []layout.Erasure, failure error) {
+	if len(erasures) == 0 {
+		return nil, nil
+	}
+	view, err := l.Shard.ConfirmedView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	waiting := l.Tier.PurgeDeleted(ctx, view, l.Shard.ID(), generation)
 	results := map[record.Partition]error{}
 	for _, e := range erasures {
 		err, known := results[e.Partition]
 		if !known {
-			err = l.Tier.Purge(ctx, l.Shard, generation, e.Partition)
+			err = cmp.Or(l.Tier.Purge(ctx, view, l.Shard.ID(), generation, e.Partition), waiting)
 			results[e.Partition], failure = err, cmp.Or(failure, err)
 		}
 		if err == nil {

@@ -44,7 +44,7 @@ type purger struct {
 	wake    signal
 	process int64 // tells this start of the node from others
 
-	deletedLock chan struct{} // used as a mutex; guards deleted
+	deletedLock chan struct{} // used as a mutex; that of shard 1 guards deleted in all purgers
 	deleted     deletionMark
 
 	mu      sync.Mutex             // guards the fields up to problem
@@ -150,10 +150,10 @@ func (p *purger) purge(ctx context.Context) error {
 	if err := p.purgeSegments(ctx, ordered, newest.Term); err != nil {
 		return err
 	}
-	if err := p.purgeAllDeleted(ctx, orders); err != nil {
+	if err := p.purgeDeleted(ctx); err != nil {
 		return err
 	}
-	if err := p.Tier.Forget(ctx, func(id record.Partition) bool { return ordered[id] || p.View().IsDeleted(id) }); err != nil {
+	if err := p.forgetCold(ctx, orders); err != nil {
 		return err
 	}
 	if has, err := p.Replication.HasBackup(); err != nil || has {
@@ -166,6 +166,20 @@ func (p *purger) purge(ctx context.Context) error {
 	defer p.mu.Unlock()
 	p.purged, p.imports = newest.Index, imports
 	return nil
+}
+
+// forgetCold ends this node's use of the cold batches that new orders cover. It leaves out the completed ones,
+// because the uploads of their partitions may hang in an outage that does not concern this erasure.
+func (p *purger) forgetCold(ctx context.Context, orders []layout.PurgeOrder) error {
+	mark, err := p.log.PurgeMark()
+	if err != nil {
+		return err
+	}
+	isNew := map[record.Partition]bool{}
+	for _, o := range orders {
+		isNew[o.Partition] = uint64(o.Index) > mark
+	}
+	return p.Tier.Forget(ctx, func(id record.Partition) bool { return isNew[id] || p.View().IsDeleted(id) })
 }
 
 func (p *purger) readOrders() (all []layout.PurgeOrder, newest layout.PurgeOrder, err error) {

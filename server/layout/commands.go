@@ -15,6 +15,7 @@ const (
 	AppendTimeBytes = 16
 	logStartBytes   = 12
 	dropBytes       = 4
+	inTierBytes     = 5
 	levelBytes      = 4
 )
 
@@ -91,6 +92,23 @@ func ParseDrop(b []byte) (record.Partition, error) {
 		return 0, sizeError("drop command", len(b))
 	}
 	return record.Partition(binary.LittleEndian.Uint32(b)), nil
+}
+
+// AppendInTier appends a kinds.CommandInTier.
+func AppendInTier(dst []byte, partition record.Partition, inTier bool) []byte {
+	var body [inTierBytes]byte
+	if binary.LittleEndian.PutUint32(body[:], uint32(partition)); inTier {
+		body[4] = 1
+	}
+	return record.AppendCommand(dst, kinds.CommandInTier, body[:])
+}
+
+// ParseInTier decodes the body of a kinds.CommandInTier.
+func ParseInTier(b []byte) (partition record.Partition, inTier bool, err error) {
+	if len(b) != inTierBytes {
+		return 0, false, sizeError("in-tier command", len(b))
+	}
+	return record.Partition(binary.LittleEndian.Uint32(b)), b[4] != 0, nil
 }
 
 // AppendLevel appends a kinds.CommandFeatureLevel.

@@ -40,6 +40,7 @@ func TestReleasedBytes(t *testing.T) {
 		"02000000 0c000000 01000000 0200000000000000":                                                    AppendLogStart(nil, 1, 2),
 		"03000000 04000000 01000000":                                                                     AppendDrop(nil, 1),
 		"18000000 1c000000 01000000 0200000000000000 0300000000000000 0400000000000000":                  (&TimeBounds{1, 2, []cleaner.TimeBound{{Last: 3, Time: 4}}}).Append(nil),
+		"19000000 05000000 01000000 01":                                                                  AppendInTier(nil, 1, true),
 		"07000000 04000000 04000000":                                                                     AppendLevel(nil, 4),
 		"13000000 0e000000 01000000 0200000000000000 01 6b":                                              (&Erasure{Partition: 1, Key: []byte("k"), Before: 2}).AppendStep(nil, EventsRedacted),
 		"09000000 1c000000 01000000" + compactedHex:                                                      AppendCompacted(nil, 1, &compacted),

@@ -40,6 +40,9 @@ type PartitionRow struct {
 	Indexing    bool
 	NextToIndex record.Offset
 
+	// InTier means that the tier may have objects of the partition. It is set before the first upload, or
+	// below meta.TrackedObjects by the first slice, and it outlasts the topic until the objects are deleted.
+	InTier  bool
 	ColdEnd record.Offset // after the last slice that was committed; 0 if there was none
 }
 
@@ -83,7 +86,7 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	if r.Truncated {
 		flags |= flagTruncated
 	}
-	if r.ColdEnd > 0 {
+	if r.InTier {
 		flags |= flagCold
 	}
 	if r.Placing {
@@ -98,7 +101,7 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	if r.Indexing {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.NextToIndex))
 	}
-	if r.ColdEnd > 0 {
+	if r.InTier {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.ColdEnd))
 	}
 	if r.Rewritten {
@@ -121,6 +124,7 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 		Converted:      b[0]&flagConverted != 0,
 		Indexing:       b[0]&flagIndexing != 0,
 		Truncated:      b[0]&flagTruncated != 0,
+		InTier:         b[0]&flagCold != 0,
 		LogStart:       record.Offset(binary.LittleEndian.Uint64(b[1:])),
 		HighWatermark:  record.Offset(binary.LittleEndian.Uint64(b[9:])),
 		LastIndex:      record.Index(binary.LittleEndian.Uint64(b[17:])),
@@ -134,7 +138,7 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 		}
 		r.NextToIndex, rest = record.Offset(binary.LittleEndian.Uint64(rest)), rest[8:]
 	}
-	if b[0]&flagCold != 0 {
+	if r.InTier {
 		if len(rest) < 8 {
 			return PartitionRow{}, sizeError("partition row", len(b))
 		}

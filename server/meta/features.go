@@ -90,6 +90,8 @@ const (
 	DatedSlices Feature = 10
 	// DeletedPendingOffsets lets the deletion of an offset remove it from the open transactions too.
 	DeletedPendingOffsets Feature = 10
+	// TrackedObjects lets leaders record a partition's first upload, and the deletion of its last object.
+	TrackedObjects Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

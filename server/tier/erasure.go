@@ -7,12 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
-	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -99,56 +96,27 @@ func (t *Tier) Forget(ctx context.Context, isChosen func(record.Partition) bool)
 	return nil
 }
 
-// Purge deletes the old and orphaned objects of a partition that this node leads. It also fails while a
-// deleted event store has objects, since that may have had the same streams.
-func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, partition record.Partition) (err error) {
-	view := t.config.View()
-	if t.config.Store != nil { // An earlier leader may have known more.
-		if view, err = s.ConfirmedView(ctx); err != nil {
-			return err
-		}
-	}
+// Purge deletes the old and orphaned objects of a partition that this node leads. It needs the tier only
+// if the partition is tiered. The view must be confirmed, because an earlier leader may have known more.
+func (t *Tier) Purge(ctx context.Context, view *meta.View, shard record.Shard, generation uint64, partition record.Partition) error {
 	topic, _ := view.Partition(partition)
-	tiered, deleted := topic != nil && topic.Options.Tiered, view.DeletedPartitions()
-	if view.TierID() == "" || !tiered && (t.purgedDeletions.Load() == uint64(deleted) || t.config.Store == nil && tieredTopic(view) == nil) {
+	if view.TierID() == "" || topic == nil || !topic.Options.Tiered {
 		return nil
 	}
-	l, err := t.reachableLeader(s.ID())
-	if err == nil {
-		err = cmp.Or(l.confirm(), l.owner.checkMarked(l.shard.ID(), generation)) // A directory that is not mounted, or an old copy, would look clean.
-	}
-	if err == nil && tiered {
-		l.markErased(partition, false)
-		err = l.sweep(ctx, generation, partition, false)
-	}
-	if err != nil || t.purgedDeletions.Load() == uint64(deleted) {
+	l, err := t.listingLeader(shard, generation)
+	if err != nil {
 		return err
 	}
-	for i := range record.Shard(t.config.Replication.Shards()) {
-		err = cmp.Or(err, t.checkDeletedGone(ctx, view, i+1))
-	}
-	if err == nil {
-		t.purgedDeletions.Store(uint64(deleted))
-	}
-	return err
+	l.markErased(partition, false)
+	return l.sweep(ctx, generation, partition, false)
 }
 
-func (t *Tier) checkDeletedGone(ctx context.Context, view *meta.View, shard record.Shard) error {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
-	defer cancel()
-	partitions, failure := t.listPartitions(ctx, shard)
-	for _, partition := range partitions {
-		if !view.IsDeleted(partition) {
-			continue
-		}
-		entries, err := t.config.Store.List(ctx, partitionDir(shard, partition))
-		if err != nil {
-			return err
-		}
-		if slices.ContainsFunc(entries, func(e blob.Entry) bool { return strings.Contains(e.Name, eventsSuffix) }) {
-			t.endGrace(ctx, shard, partition)
-			failure = errors.New("the tier still has slices of a deleted event store")
-		}
+// listingLeader is reachableLeader for a caller that relies on listings. A directory that is not mounted,
+// or an old copy, would look clean.
+func (t *Tier) listingLeader(shard record.Shard, generation uint64) (*leader, error) {
+	l, err := t.reachableLeader(shard)
+	if err != nil {
+		return nil, err
 	}
-	return failure
+	return l, cmp.Or(l.confirm(), l.owner.checkMarked(shard, generation))
 }

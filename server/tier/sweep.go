@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -53,7 +54,11 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 		if err != nil {
 			return err
 		}
-		for _, partition := range partitions {
+		deleted, err := l.deletedInTier(l.config.View(), l.shard.ID()) // Their objects may be gone already.
+		if err != nil {
+			return err
+		}
+		for _, partition := range append(partitions, deleted...) {
 			l.markDirty(partition, 0)
 		}
 		l.sweptIn, l.sweptAt = generation, time.Now()
@@ -74,7 +79,7 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 	for _, partition := range dirty {
 		if until, rests := l.resting[partition]; rests && l.hasGrace(partition) {
 			l.sweepAfter(partition, time.Until(until))
-		} else if err := l.sweep(l.ctx, generation, partition, true); err != nil {
+		} else if err := cmp.Or(l.sweep(l.ctx, generation, partition, true), l.trackDeleted(generation, partition)); err != nil {
 			delete(l.resting, partition)
 			l.markDirty(partition, 0)
 			failure = err

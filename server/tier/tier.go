@@ -78,6 +78,8 @@ type Shard interface {
 	CommitIn(ctx context.Context, generation uint64, commands []byte) error
 	// CommitSlice replicates a slice. Replicas ignore it if its runs have changed after Slice.Entry.
 	CommitSlice(ctx context.Context, generation uint64, s *layout.Slice) error
+	// SetInTier replicates a change of layout.PartitionRow.InTier, if all replicas know that command.
+	SetInTier(ctx context.Context, generation uint64, partition record.Partition, inTier bool) error
 	// CanTier reports whether all replicas know slices.
 	CanTier() bool
 	// ReadInOrder is ReadRun for a caller that will read the following runs too.
@@ -116,8 +118,9 @@ type Tier struct {
 	extraUploads *semaphore.Weighted // counts the slices in CatchUpBytes, for all shards
 
 	uploaded, downloaded, failures atomic.Int64 // see Stats
-	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
-	purgedDeletions atomic.Uint64
+	// emptied has a key for each deleted partition in which an erasure has found no object. The rows say so
+	// only after their leader's next sweep, and not at all below meta.TrackedObjects.
+	emptied sync.Map
 
 	owner    *ownership
 	settling chan struct{} // used as a mutex, see settle

@@ -156,6 +156,10 @@ func (l *leader) uploadDue(ctx context.Context, generation uint64, c candidate) 
 	if topic, _ := l.config.View().Partition(c.partition); topic == nil || topic.Options != c.options {
 		return errOutdated
 	}
+	// This precedes the reads, so a partition cannot be dropped without the flag and then get an object.
+	if err := l.shard.SetInTier(ctx, generation, c.partition, true); err != nil {
+		return err
+	}
 	slice := layout.Slice{Partition: c.partition, Nonce: rand.Uint64(), HasEvents: c.options.EventStore}
 	first, err := l.config.Index.Runs(c.partition, c.start, 1, nil)
 	if err != nil || len(first) == 0 {

@@ -88,8 +88,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: an erasure leaves the old slice", file: "server/tier/erasure.go",
-		from:   "if err == nil && tiered {",
-		to:     "if false && err == nil && tiered {",
+		from:   "if view.TierID() == \"\" || topic == nil",
+		to:     "if true || view.TierID() == \"\" || topic == nil",
 		faults: "tier-erasure", seeds: 4,
 	},
 	{

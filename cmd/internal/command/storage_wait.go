@@ -13,28 +13,36 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// storageNoteInterval is the time between two notes of a StorageWait.
+// storageNoteInterval is the time between two equal notes of a StorageWait.
 const storageNoteInterval = time.Minute
 
-// A StorageWait says why a command waits while a node cannot use its tier or its disk. The clients retry
-// that error forever, and show it only to their loggers, so a StorageWait is a kgo.Logger and a slog.Handler.
+// A StorageWait says why a command waits for a node's tier or its disk. The clients retry
+// such errors forever, and show them only to their loggers, so a StorageWait is a kgo.Logger and a slog.Handler.
 type StorageWait struct {
 	Out io.Writer
 
-	mu     sync.Mutex // guards saidAt and Out
-	saidAt time.Time
+	mu     sync.Mutex           // guards saidAt and Out
+	saidAt map[string]time.Time // by note
 }
 
 func (w *StorageWait) inspect(value any) {
-	text := fmt.Sprint(value)
-	if !strings.Contains(text, kerr.KafkaStorageError.Message) && !strings.Contains(text, "storage error") {
+	var note string
+	switch text := fmt.Sprint(value); {
+	case strings.Contains(text, "being loaded from the tier"): // The tier may only be slow.
+		note = "waiting: a node is loading old records from the tier"
+	case strings.Contains(text, kerr.KafkaStorageError.Message), strings.Contains(text, "storage error"):
+		note = "waiting: a node cannot use its tier or its disk; 'stela cluster health' names the cause"
+	default:
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Since(w.saidAt) >= storageNoteInterval {
-		w.saidAt = time.Now()
-		fmt.Fprintln(w.Out, "waiting: a node cannot use its tier or its disk; 'stela cluster health' names the cause")
+	if time.Since(w.saidAt[note]) >= storageNoteInterval {
+		if w.saidAt == nil {
+			w.saidAt = map[string]time.Time{}
+		}
+		w.saidAt[note] = time.Now()
+		fmt.Fprintln(w.Out, note)
 	}
 }
 
