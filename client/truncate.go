@@ -98,12 +98,20 @@ func (s *Stream) Start(ctx context.Context) (start int64, err error) {
 	return start, nil
 }
 
-// An Erasure is the status of a stream's newest erasure.
+// An Erasure is the status of a stream's newest erasure, or of a record's.
 type Erasure struct {
 	State        string  `json:"state"`  // "pending" or "done"
 	Before       int64   `json:"before"` // the events below this version are erased
 	PendingNodes []int32 `json:"pendingNodes,omitempty"`
 	Detail       string  `json:"detail,omitempty"`
+	// Copies lists the queues that have asked for copies of the topic's events. Those copies stay.
+	Copies []KeptCopies `json:"copies,omitempty"`
+}
+
+// KeptCopies names a queue and its dead-letter topic. Both are empty without Describe on the queue.
+type KeptCopies struct {
+	Queue string `json:"queue,omitempty"`
+	Topic string `json:"deadLetterTopic,omitempty"`
 }
 
 // Done reports whether the data has left the disks of all nodes.
@@ -124,11 +132,7 @@ func (e Erasure) String() string {
 // Erasure returns the status of the stream's newest erasure. The error wraps ErrNoErasure if the
 // stream has none.
 func (s *Stream) Erasure(ctx context.Context) (status Erasure, err error) {
-	got, err := s.request(ctx, http.MethodGet, "/erasure", ExpectAny)
-	if err == nil {
-		err = json.Unmarshal(got.body, &status)
-	}
-	if err != nil {
+	if status, err = s.client.callErasure(ctx, http.MethodGet, s.path()+"/erasure"); err != nil {
 		return status, fmt.Errorf("read the erasure of %s stream %q: %w", s.topic, s.key, err)
 	}
 	return status, nil
@@ -138,28 +142,45 @@ func (s *Stream) Erasure(ctx context.Context) (status Erasure, err error) {
 // pending, and it goes on if ctx ends first. After two seconds, progress is called with the status,
 // and again whenever that changes; it may be nil.
 func (s *Stream) AwaitErasure(ctx context.Context, progress func(Erasure)) error {
+	_, err := awaitErasure(ctx, fmt.Sprintf("%s stream %q", s.topic, s.key), progress, s.Erasure)
+	return err
+}
+
+func awaitErasure(ctx context.Context, name string, progress func(Erasure), read func(context.Context) (Erasure, error)) (Erasure, error) {
 	const quiet = 2 * time.Second
 	began, reported := time.Now(), ""
 	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
-		status, err := s.Erasure(ctx)
+		status, err := read(ctx)
 		if err != nil || status.Done() {
-			return err
+			return status, err
 		}
 		if progress != nil && time.Since(began) >= quiet && status.String() != reported {
 			reported = status.String()
 			progress(status)
 		}
 		if sleep.For(ctx, wait) != nil {
-			return fmt.Errorf("the erasure of %s stream %q is %s (%w)", s.topic, s.key, status, context.Cause(ctx))
+			return status, fmt.Errorf("the erasure of %s is %s (%w)", name, status, context.Cause(ctx))
 		}
 	}
+}
+
+func (c *Client) callErasure(ctx context.Context, method, path string) (status Erasure, err error) {
+	got, err := c.requestPath(ctx, method, path, ExpectAny)
+	if err == nil {
+		err = json.Unmarshal(got.body, &status)
+	}
+	return status, err
 }
 
 // request sends a request without a body to the stream's path plus a suffix. Any status but
 // success is an error.
 func (s *Stream) request(ctx context.Context, method, suffix string, expected Expected) (httpResponse, error) {
-	got, err := s.client.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
-		r, err := http.NewRequestWithContext(ctx, method, base+s.path()+suffix, nil)
+	return s.client.requestPath(ctx, method, s.path()+suffix, expected)
+}
+
+func (c *Client) requestPath(ctx context.Context, method, path string, expected Expected) (httpResponse, error) {
+	got, err := c.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
+		r, err := http.NewRequestWithContext(ctx, method, base+path, nil)
 		if err == nil && expected != ExpectAny {
 			r.Header.Set("Expected-Version", expected.String())
 		}

@@ -255,7 +255,21 @@ func (r *restorer) erase(restored *recovery.Restored, e backup.Erasure, sameClus
 	view := restored.View()
 	// A restored cluster keeps the ids of its topics, but may give a partition's number to another one.
 	topic, number := view.Partition(e.Partition)
-	if topic != nil && (topic.ID == e.Topic || sameCluster && e.Topic == [16]byte{}) {
+	isSame := topic != nil && (topic.ID == e.Topic || sameCluster && e.Topic == [16]byte{})
+	if e.Record != nil {
+		if !isSame { // A later topic may have been restored from this one, with its offsets and timestamps.
+			topic, number = view.TopicByName(strings.TrimSuffix(e.Name, "-restored")), e.Record.Partition
+		}
+		if topic == nil || int(number) >= len(topic.Partitions) {
+			return nil
+		}
+		changed, err := restored.EraseRecord(topic.Partitions[number], e.Record.Offset, e.Record.Timestamp)
+		if changed {
+			r.LaterErasures++
+		}
+		return err
+	}
+	if isSame {
 		changed, err := restored.Erase(topic.Partitions[number], e.Key, e.Before)
 		if err != nil {
 			return err

@@ -41,6 +41,8 @@ const (
 	CallErasureStatus uint8 = 13
 	// CallPurgeReport asks a node how far it has purged a shard's erased events (server/erasure).
 	CallPurgeReport uint8 = 14
+	// CallEraseRecords asks a partition's leader to erase records by position, or how far that is (server/broker).
+	CallEraseRecords uint8 = 63
 	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
 	CallTransferLeadership uint8 = 15
 	// CallReadLease lets a follower that has caught up serve consumers for a few seconds (server/broker).

@@ -73,4 +73,8 @@ const (
 	CommandTimeBounds uint8 = 24
 	// CommandInTier records whether the tier may have objects of a partition: partition u32, has objects u8.
 	CommandInTier uint8 = 25
+	// CommandEraseRecord starts the erasure of one record: partition u32, offset u64, its timestamp u64.
+	CommandEraseRecord uint8 = 27
+	// CommandRecordErasure is CommandErasure for a RowRecordErasure.
+	CommandRecordErasure uint8 = 28
 )

@@ -38,6 +38,11 @@ const (
 	RowFeatureLevel byte = 'f'
 	// RowGroup is followed by a key of server/group, which also defines the value.
 	RowGroup byte = 'g'
+	// RowRecordErasure holds a record's erasure until it is done.
+	//
+	//	key:   partition u32, offset u64
+	//	value: as of RowErasure, with a number that identifies the request in place of the versions
+	RowRecordErasure byte = 'k'
 	// RowSlice describes an object in the tier.
 	//
 	//	key:   partition u32, last offset u64
@@ -48,6 +53,11 @@ const (
 	// RowTierMarks holds the recent marks of the shard's leaders in the tier, separated by spaces. The
 	// key has no other part.
 	RowTierMarks byte = 'm'
+	// RowErasedRecord names a record that is erased by its position, or about to be.
+	//
+	//	key:   partition u32, offset u64
+	//	value: its timestamp u64
+	RowErasedRecord byte = 'n'
 	// RowPartition holds what the index knows about a partition besides its runs.
 	//
 	//	key:   partition u32

@@ -209,13 +209,21 @@ func parseEntries(dst []log.Entry, body []byte) ([]log.Entry, error) {
 // kindCommand is the kind of the entries that are not Raft's own.
 const kindCommand = 0
 
-// An Erasure says that a stream's events below a version were erased.
+// An Erasure says that a stream's events below a version were erased, or a record without a key.
 type Erasure struct {
 	Topic     record.TopicID   `json:"topic,omitzero"` // zero if the topic was deleted by then
 	Name      string           `json:"name,omitempty"` // of that topic
 	Partition record.Partition `json:"partition"`      // its number within the cluster
 	Key       []byte           `json:"key"`
 	Before    int64            `json:"before"`
+	Record    *ErasedRecord    `json:"record,omitempty"` // With it, Before is 0.
+}
+
+// An ErasedRecord identifies a record in a topic.
+type ErasedRecord struct {
+	Partition int32         `json:"partition"`
+	Offset    record.Offset `json:"offset"`
+	Timestamp int64         `json:"timestamp"`
 }
 
 // erasureList is the body of an object in erasuresDir.

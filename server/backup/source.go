@@ -124,31 +124,65 @@ func (s *Source) erasuresIn(shard record.Shard, info log.EntryInfo, tail []byte,
 		return err
 	}
 	for command := range footer.Commands() {
-		if command.Kind != kinds.CommandTruncate {
+		if command.Kind != kinds.CommandTruncate && command.Kind != kinds.CommandEraseRecord {
 			continue
 		}
-		t, err := layout.ParseTruncation(command.Body)
-		if err != nil {
+		if _, skipped, err := s.Index.Get(shard, layout.SkippedKey(info.Index)); err != nil || skipped {
 			return err
 		}
-		_, skipped, err := s.Index.Get(shard, layout.SkippedKey(info.Index))
-		if err == nil && t.Erase && !skipped {
-			err = visit(s.erasure(t.Partition, t.Key, t.Before))
-		}
-		if err != nil {
+		if err := s.erasureIn(command, visit); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// allErasures visits the erased streams of a shard's existing topics.
+func (s *Source) erasureIn(command record.Command, visit func(Erasure) error) error {
+	if command.Kind == kinds.CommandEraseRecord {
+		r, err := layout.ParseEraseRecord(command.Body)
+		if err != nil {
+			return err
+		}
+		return s.visitRecord(r, visit)
+	}
+	t, err := layout.ParseTruncation(command.Body)
+	if err != nil || !t.Erase {
+		return err
+	}
+	return visit(s.erasure(t.Partition, t.Key, t.Before))
+}
+
+// visitRecord leaves out dead letters, because repeating the erasure of their events finds them again.
+func (s *Source) visitRecord(r layout.ErasedRecord, visit func(Erasure) error) error {
+	topic, number := s.View().Partition(r.Partition)
+	if topic != nil && topic.Options.TakesDeadLetters && !topic.Options.EventStore {
+		return nil
+	}
+	e := s.erasure(r.Partition, nil, 0)
+	e.Record = &ErasedRecord{number, r.Offset, r.Timestamp}
+	return visit(e)
+}
+
+// allErasures visits the erased streams and records of a shard's existing topics.
 func (s *Source) allErasures(shard record.Shard, visit func(Erasure) error) (err error) {
 	rows, scanError := s.Index.Scan(shard, []byte{kinds.RowStreamStart})
 	for row, value := range rows {
 		partition, key, start, parseErr := layout.ParseStreamStart(row, value)
 		if err = parseErr; err == nil && start.Erased > 0 {
 			err = visit(s.erasure(partition, key, start.Erased))
+		}
+		if err != nil {
+			break
+		}
+	}
+	if err = errors.Join(err, scanError()); err != nil {
+		return err
+	}
+	rows, scanError = s.Index.Scan(shard, []byte{kinds.RowErasedRecord})
+	for row, value := range rows {
+		var r layout.ErasedRecord
+		if r, err = layout.ParseErasedRecord(row, value); err == nil {
+			err = s.visitRecord(r, visit)
 		}
 		if err != nil {
 			break

@@ -128,6 +128,7 @@ func New(config Config) (*Broker, error) {
 	rpc.Handle(config.Replication, kinds.CallTransferLeadership, b.handleTransfer)
 	rpc.Handle(config.Replication, kinds.CallReadLease, b.handleReadLease)
 	rpc.Handle(config.Replication, kinds.CallErasureStatus, b.handleErasureStatus)
+	rpc.Handle(config.Replication, kinds.CallEraseRecords, b.handleEraseRecords)
 	erasure.HandleReports(config.Replication, b.eraser)
 	if config.Replication.Listens() {
 		b.config.Log.SetRepairSource(replicaSource{b})

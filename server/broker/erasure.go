@@ -20,6 +20,7 @@ func (s *shard) newEraser() *erasure.Eraser {
 		Node: b.config.Node, Shard: s, Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication,
 		Tier: b.tier, View: b.View, Eraser: b.eraser, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
 		MaxRunBytes: b.config.Limits.MaxBatchBytes, MaxDecompressedBytes: b.config.Limits.MaxDecompressedBytes,
+		Partition:     func(id record.Partition) (erasure.Partition, error) { return b.lookupPartition(id) },
 		RemoveSegment: func(ctx context.Context, segment int64) bool { return b.cleaner.TryRemove(ctx, segment) },
 		Reserve:       func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
 	})
@@ -106,7 +107,7 @@ func (p *partitionState) erasureStatus(ctx context.Context, key []byte) (erasure
 
 // requestErasure adds the versions [from, t.Before) to the stream's pending erasure.
 func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.Truncation, from int64) error {
-	return m.updateErasure(e, t.Partition, t.Key, func(row *layout.Erasure) {
+	return m.updateErasure(e, &layout.Erasure{Partition: t.Partition, Key: t.Key}, func(row *layout.Erasure) {
 		if row.Before == 0 {
 			row.From = from
 		}
@@ -116,15 +117,16 @@ func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.T
 
 // applyErasure applies a step of an erasure. The rows outlive their topic, whose bytes may stay in
 // shared segments for long.
-func (m *shardStateMachine) applyErasure(e *replication.Committed, body []byte) error {
-	reported, step, err := layout.ParseErasureStep(body)
+func (m *shardStateMachine) applyErasure(e *replication.Committed, command record.Command) error {
+	reported, step, err := layout.ParseErasureStep(command.Body)
 	if err != nil {
 		return err
 	}
+	reported.OfRecord = command.Kind == kinds.CommandRecordErasure
 	if step == layout.EventsRedacted {
 		layout.PurgeOrder{Partition: reported.Partition, Index: e.Index, Term: e.Term}.Write(m.batch, m.shard.id)
 	}
-	return m.updateErasure(e, reported.Partition, reported.Key, func(row *layout.Erasure) {
+	return m.updateErasure(e, &reported, func(row *layout.Erasure) {
 		row.From = max(row.From, reported.Before)
 		switch {
 		case row.Before != reported.Before: // A later request has overtaken the step.
@@ -142,15 +144,15 @@ type erasureRows struct {
 	byKey      map[string]layout.Erasure
 }
 
-func (m *shardStateMachine) updateErasure(e *replication.Committed, partition record.Partition, key []byte, change func(*layout.Erasure)) (err error) {
+func (m *shardStateMachine) updateErasure(e *replication.Committed, of *layout.Erasure, change func(*layout.Erasure)) (err error) {
 	rows := &m.shard.erasureRows
 	if rows.applyRound != m.applyRound {
 		*rows = erasureRows{m.applyRound, map[string]layout.Erasure{}}
 	}
-	name := string(layout.ErasureKey(partition, key))
+	name := of.Name()
 	row, inBatch := rows.byKey[name]
 	if !inBatch {
-		if row, err = layout.ReadErasure(m.shard.broker.config.Index, m.shard.id, partition, key); err != nil {
+		if row, err = layout.ReadErasure(m.shard.broker.config.Index, m.shard.id, of); err != nil {
 			return err
 		}
 	}

@@ -69,17 +69,19 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	return m.noteMovedEvents(footer, &run)
 }
 
-// noteMovedEvents tells the eraser where a rewrite leaves dead copies of events.
+// noteMovedEvents tells the eraser where a rewrite leaves dead copies of events or of dead letters.
 func (m *shardStateMachine) noteMovedEvents(footer record.Footer, run *index.Run) error {
+	erasable := m.shard.broker.takesLetters(run.Partition)
 	for command := range footer.Commands() {
-		if command.Kind == kinds.CommandAppendTime {
-			return cleaner.EachRun(m.shard.broker.config.Index, run.Partition, run.First, run.Last+1, func(replaced *index.Run) (bool, error) {
-				m.shard.eraser.OnRewrite(run.Index, replaced)
-				return true, nil
-			})
-		}
+		erasable = erasable || command.Kind == kinds.CommandAppendTime
 	}
-	return nil
+	if !erasable {
+		return nil
+	}
+	return cleaner.EachRun(m.shard.broker.config.Index, run.Partition, run.First, run.Last+1, func(replaced *index.Run) (bool, error) {
+		m.shard.eraser.OnRewrite(run.Index, replaced)
+		return true, nil
+	})
 }
 
 // publishRewrite puts a rewritten run in the place of the recent ones that it replaces.
@@ -213,7 +215,7 @@ func (s *shard) commitAlone(ctx context.Context, item sequencerItem, finished fu
 // are still those that were read. An outdated copy may hold events that are erased by now. It must not
 // even be proposed, since replicas store an entry before they can skip it.
 func (s *shard) lockEvents(ctx context.Context, p *partitionState, r *cleaner.Rewrite) (unlock func(), err error) {
-	if len(r.Commands) == 0 && !p.converted.Load() {
+	if len(r.Commands) == 0 && !p.converted.Load() && !s.broker.takesLetters(p.id) {
 		return func() {}, nil
 	}
 	select {

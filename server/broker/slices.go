@@ -100,7 +100,7 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	err = cleaner.EachRun(b.config.Index, p.id, slice.First, slice.Last+1, func(replaced *index.Run) (bool, error) {
 		if replaced.IsCold() {
 			b.tier.OnRemoval(m.shard.id, p.id)
-		} else if slice.HasEvents {
+		} else if slice.HasEvents || b.takesLetters(p.id) {
 			m.shard.eraser.OnRewrite(e.Index, replaced)
 		}
 		size.remove(replaced)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
@@ -65,8 +66,10 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.applyTags(command)
 	case kinds.CommandTruncate:
 		return m.applyTruncation(e, command.Body)
-	case kinds.CommandErasure:
-		return m.applyErasure(e, command.Body)
+	case kinds.CommandEraseRecord:
+		return m.applyEraseRecord(e, command.Body)
+	case kinds.CommandErasure, kinds.CommandRecordErasure:
+		return m.applyErasure(e, command)
 	case kinds.CommandSequence:
 		key, epoch, b, err := producers.ParseSequence(command.Body)
 		if err != nil {
@@ -149,6 +152,9 @@ func (m *shardStateMachine) advanceLogStart(e *replication.Committed, partition 
 	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.TimestampFloor = start, floor })
 	m.forgetAborted(p, start)
 	m.batch.DropRunsBefore(m.shard.id, partition, start)
+	if m.shard.broker.takesLetters(partition) {
+		m.shard.eraser.OnUnknownChange(e.Index)
+	}
 	m.changedPartitions = append(m.changedPartitions, p)
 	return nil
 }
@@ -180,7 +186,7 @@ func (m *shardStateMachine) dropPartition(e *replication.Committed, partition re
 	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.Dropped = a.endOffset, true })
 	m.batch.DropPartition(m.shard.id, partition)
 	m.forgetAborted(p, math.MaxInt64)
-	if err := m.forgetTruncations(p); err != nil {
+	if err := errors.Join(m.forgetTruncations(p), m.forgetErasedRecords(p)); err != nil {
 		return err
 	}
 	prefix := producers.AppendPartition(nil, partition)

@@ -8,7 +8,9 @@
 //     for keys or offsets, so it also finds copies that were never committed. It spares only
 //     the copies that equal their live batches. It also purges all that is left of deleted topics.
 //  3. When all nodes have been free of those batches at the same moment, none can get them back from
-//     another, and the leader marks the erasure as done.
+//     another. The leader then has the dead letters about the events erased, and marks the erasure as done.
+//
+// A record that belongs to no stream, such as a dead letter, takes the same steps by its position.
 //
 // Every step handles all waiting erasures together, and can be repeated after a crash or by another
 // leader. docs/erasure.md describes the limits, and docs/reference/http.md the costs.
@@ -18,6 +20,7 @@ package erasure
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"log/slog"
 	"math/rand/v2"
@@ -25,12 +28,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/tier"
 )
@@ -66,6 +71,8 @@ type Config struct {
 	Eraser func(record.Shard) *Eraser
 	// RemoveSegment is cleaner.Cleaner.TryRemove.
 	RemoveSegment func(ctx context.Context, segment int64) bool
+	// Partition returns this node's replica of a partition.
+	Partition func(record.Partition) (Partition, error)
 	// Reserve returns an error if some disk of the cluster has no room for that many bytes.
 	Reserve func(bytes int) error
 
@@ -96,7 +103,7 @@ func New(config Config) *Eraser {
 		checked: map[int64]time.Time{}, deletedLock: make(chan struct{}, 1),
 		log: config.Log.Shard(config.Shard.ID()), group: config.Replication.Group(config.Shard.ID()),
 	}
-	e.leader = leader{Config: &config, wake: make(signal, 1), local: &e.purger}
+	e.leader = leader{Config: &config, wake: make(signal, 1), local: &e.purger, letterTopics: map[record.Partition]*letterTopics{}}
 	return e
 }
 
@@ -132,7 +139,7 @@ func (e *Eraser) OnUnknownChange(entry record.Index) { e.purger.noteChange(anySe
 
 // Stats describe a node's work as the leader of a shard.
 type Stats struct {
-	Pending    int64 // streams whose erasure is not done
+	Pending    int64 // streams and records whose erasure is not done
 	Completed  int64 // erasures, since the start
 	Redactions int64 // events, since the start
 }
@@ -171,6 +178,13 @@ func (e *Eraser) repeat(wake signal, round func(context.Context) (finished bool)
 			retry = time.After(delay)
 		}
 	}
+}
+
+// readErasures returns the shard's unfinished erasures.
+func readErasures(c *Config) ([]layout.Erasure, error) {
+	ofStreams, err := readRows(c, kinds.RowErasure, layout.ParseErasure)
+	ofRecords, recordErr := readRows(c, kinds.RowRecordErasure, layout.ParseErasure)
+	return append(ofStreams, ofRecords...), errors.Join(err, recordErr)
 }
 
 // readRows returns all of the shard's rows of a kind.

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
@@ -25,16 +24,19 @@ type leader struct {
 	wake  signal
 	local *purger
 
-	// These two fields belong to the goroutine.
-	nextRewrite time.Time
-	failedIn    uint64 // the last leadership in which a rewrite has failed
+	// These fields belong to the goroutine.
+	nextRewrite  time.Time
+	failedIn     uint64                   // the last leadership in which a rewrite has failed
+	letters      map[string]*foundLetters // by the name of their erasure
+	letterTopics map[record.Partition]*letterTopics
 
 	pending, completed, redactions atomic.Int64 // see Stats
 
-	mu      sync.Mutex // guards the fields below
-	polled  []int32    // the nodes of the last poll
-	reports []report   // of these nodes
-	problem string     // why the last round failed
+	mu         sync.Mutex // guards the fields below
+	polled     []int32    // the nodes of the last poll
+	reports    []report   // of these nodes
+	problem    string     // why the last round failed
+	letterWait string     // what the erasures of dead letters wait for
 }
 
 // round reports whether nothing is left to do.
@@ -44,7 +46,7 @@ func (l *leader) round(ctx context.Context) bool {
 		l.pending.Store(0)
 		return true
 	}
-	erasures, err := readRows(l.Config, kinds.RowErasure, layout.ParseErasure)
+	erasures, err := readErasures(l.Config)
 	if err == nil {
 		l.pending.Store(int64(len(erasures)))
 		redacted, redactErr := l.redactAll(ctx, generation, erasures)
@@ -81,12 +83,20 @@ func (l *leader) finish(ctx context.Context, generation uint64, erasures []layou
 		return nil
 	}
 	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted > purged })
+	erasures, waitsFor, lettersErr := l.eraseLetters(ctx, erasures)
+	l.mu.Lock()
+	l.letterWait = waitsFor
+	l.mu.Unlock()
+	if now, leading := l.Shard.Generation(); !leading || now != generation { // A restore may have hidden versions from the search.
+		l.letters = nil
+		return apierr.ErrNotLeader
+	}
 	erasures, failure := l.purgeTier(ctx, generation, erasures)
 	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
 		return err
 	}
 	l.completed.Add(int64(len(erasures)))
-	return failure
+	return cmp.Or(failure, lettersErr)
 }
 
 // purgeTier returns the erasures whose events are in no object any more.

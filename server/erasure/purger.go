@@ -43,6 +43,7 @@ type purger struct {
 	group   *replication.Group
 	wake    signal
 	process int64 // tells this start of the node from others
+	quotes  quotes
 
 	deletedLock chan struct{} // used as a mutex; that of shard 1 guards deleted in all purgers
 	deleted     deletionMark
@@ -156,6 +157,9 @@ func (p *purger) purge(ctx context.Context) error {
 	if err := p.forgetCold(ctx, orders); err != nil {
 		return err
 	}
+	if err := p.quotes.await(ctx); err != nil {
+		return err
+	}
 	if has, err := p.Replication.HasBackup(); err != nil || has {
 		return cmp.Or(err, errHasBackup)
 	}
@@ -193,7 +197,7 @@ func (p *purger) readOrders() (all []layout.PurgeOrder, newest layout.PurgeOrder
 // An order outlasts the erasures in a topic that is deleted.
 func (e *Eraser) IsPending() (bool, error) {
 	p := &e.purger
-	erasures, err := readRows(p.Config, kinds.RowErasure, func(_, _ []byte) (struct{}, error) { return struct{}{}, nil })
+	erasures, err := readErasures(p.Config)
 	orders, newest, orderErr := p.readOrders()
 	mark, markErr := p.log.PurgeMark()
 	return len(erasures) > 0 || len(orders) > 0 && mark != uint64(newest.Index), errors.Join(err, orderErr, markErr)

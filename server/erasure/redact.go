@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tags"
@@ -50,6 +52,39 @@ func redact(r *record.Record) bool {
 type redactor struct {
 	*Config
 	ends map[string]record.Offset // by key: the records before this offset are erased
+
+	// These fields are set only if records are erased by their position.
+	partition  record.Partition
+	timestamps map[record.Offset]int64 // of those records
+	start      record.Offset           // the records before it are removed, so they are erased too
+}
+
+// addRecord makes the redactor erase a record by its position.
+func (s *redactor) addRecord(e *layout.Erasure, start record.Offset) error {
+	if s.timestamps == nil {
+		s.partition, s.timestamps, s.start = e.Partition, map[record.Offset]int64{}, start
+	}
+	r, found, err := layout.ReadErasedRecord(s.Index, s.Shard.ID(), e.Partition, e.Offset())
+	if found {
+		s.timestamps[r.Offset] = r.Timestamp
+	}
+	return err
+}
+
+// redactRecord redacts a record if it is erased, and reports whether that changed it.
+func (s *redactor) redactRecord(r *record.Record, offset record.Offset, timestamp int64) bool {
+	if r.Key != nil && offset < s.ends[string(r.Key)] {
+		return redact(r)
+	}
+	if wanted, ok := s.timestamps[offset]; offset >= s.start && (!ok || wanted != timestamp) {
+		return false
+	}
+	view := s.View()
+	topic, _ := view.Partition(s.partition)
+	if subject, isLetter := delivery.SubjectOf(r); isLetter && topic != nil && !topic.Options.EventStore {
+		return delivery.RedactLetter(r, offset >= s.start && keepsCopy(view, s.partition, subject))
+	}
+	return r.Key == nil && redact(r)
 }
 
 // redactRun returns the new batches of a run, and how many events it has redacted.
@@ -94,7 +129,7 @@ func (s *redactor) redactBatch(batch record.Batch, compress bool) (batches []byt
 		if err != nil {
 			return nil, 0, err
 		}
-		if r.Key != nil && batch.Offset(&r) < s.ends[string(r.Key)] && redact(&r) {
+		if s.redactRecord(&r, batch.Offset(&r), batch.Timestamp(&r)) {
 			redactions++
 		}
 		if b.Count() > 0 && b.Bytes()+maxRecordBytes(&r) > s.MaxDecompressedBytes {

@@ -44,10 +44,10 @@ func TestRedact(t *testing.T) {
 
 func newRedactor(maxDecompressed int, ends map[string]record.Offset) *redactor {
 	codecs := new(record.Codecs)
-	return &redactor{&Config{
+	return &redactor{Config: &Config{
 		Codecs: codecs, MaxDecompressedBytes: maxDecompressed,
 		Records: func(b record.Batch) iter.Seq2[record.Record, error] { return codecs.Records(b, maxDecompressed) },
-	}, ends}
+	}, ends: ends}
 }
 
 // describe returns the records as "offset sequence time key=value".

@@ -42,7 +42,7 @@ func (l *leader) redactAll(ctx context.Context, generation uint64, erasures []la
 		}
 	}
 	for partition, waiting := range byPartition {
-		w := rewriter{leader: l, partition: partition, generation: generation, redactor: redactor{l.Config, map[string]record.Offset{}}}
+		w := rewriter{leader: l, partition: partition, generation: generation, redactor: redactor{Config: l.Config, ends: map[string]record.Offset{}}}
 		done, err := w.run(ctx, waiting)
 		if err != nil && (l.redactions.Load() > written || l.failedIn != generation) {
 			// A step for no stream orders the purge of the runs that could be rewritten.
@@ -100,7 +100,7 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 		redacted, err := w.redact(ctx, run)
 		for ; len(targets) > 0 && targets[0].offset <= run.Last; targets = targets[1:] {
 			if err != nil {
-				failed[string(targets[0].erasure.Key)] = true
+				failed[targets[0].erasure.Name()] = true
 			}
 		}
 		if err != nil {
@@ -112,7 +112,7 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 	if err := cmp.Or(ctx.Err(), w.flush(ctx)); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return failed[string(e.Key)] }), failure
+	return slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return failed[e.Name()] }), failure
 }
 
 // findTargets returns the events to erase in the order of offsets, and tells the redactor about
@@ -128,22 +128,38 @@ func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 		if start := row.LogStart; start > 0 { // The first run may hold records that were deleted before a conversion.
 			targets = append(targets, target{start, e})
 		}
-		for from := e.From; from < e.Before; {
-			versions, err := w.Index.Versions(e.Partition, e.Key, from, int(min(e.Before-from, versionsPerLookup)), false)
-			if err != nil {
-				return nil, err
-			}
-			from = e.Before
-			for _, v := range versions {
-				if from = v.Version + 1; v.Version < e.Before { // A recovery may have left gaps.
-					targets = append(targets, target{v.Offset, e})
-					w.redactor.ends[string(e.Key)] = v.Offset + 1
-				}
-			}
+		if e.OfRecord {
+			targets = append(targets, target{e.Offset(), e})
+			err = w.redactor.addRecord(e, row.LogStart)
+		} else {
+			err = w.eachEvent(e, e.From, func(offset record.Offset) {
+				targets = append(targets, target{offset, e})
+				w.redactor.ends[string(e.Key)] = offset + 1
+			})
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	slices.SortFunc(targets, func(a, b target) int { return cmp.Compare(a.offset, b.offset) })
 	return targets, nil
+}
+
+// eachEvent visits the offsets of a stream's erased events from a version on, in their order.
+func (l *leader) eachEvent(e *layout.Erasure, from int64, visit func(record.Offset)) error {
+	for from < e.Before {
+		versions, err := l.Index.Versions(e.Partition, e.Key, from, int(min(e.Before-from, versionsPerLookup)), false)
+		if err != nil {
+			return err
+		}
+		from = e.Before
+		for _, v := range versions {
+			if from = v.Version + 1; v.Version < e.Before { // A recovery may have left gaps.
+				visit(v.Offset)
+			}
+		}
+	}
+	return nil
 }
 
 // A redactedRun is the replacement of a run.

@@ -27,12 +27,26 @@ func (e *Eraser) Status(partition record.Partition, key []byte) (Status, error) 
 	if err != nil || start.Erased == 0 {
 		return Status{}, err
 	}
-	pending, err := layout.ReadErasure(l.Index, l.Shard.ID(), partition, key)
+	return l.status(&layout.Erasure{Partition: partition, Key: key, Before: start.Erased})
+}
+
+// RecordStatus is Status for a record that is erased by its position. Before is not 0 if it is.
+func (e *Eraser) RecordStatus(partition record.Partition, offset record.Offset) (Status, error) {
+	l := &e.leader
+	r, found, err := layout.ReadErasedRecord(l.Index, l.Shard.ID(), partition, offset)
+	if err != nil || !found {
+		return Status{}, err
+	}
+	return l.status(r.Erasure())
+}
+
+func (l *leader) status(requested *layout.Erasure) (Status, error) {
+	pending, err := layout.ReadErasure(l.Index, l.Shard.ID(), requested)
 	if err != nil {
 		return Status{}, err
 	}
 	if pending.Before == 0 {
-		return Status{Before: start.Erased, Done: true}, nil
+		return Status{Before: requested.Before, Done: true}, nil
 	}
 	nodes, detail := l.describe(&pending)
 	return Status{Before: pending.Before, PendingNodes: nodes, Detail: detail}, nil
@@ -56,7 +70,7 @@ func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 	if nodes == nil { // There are no reports yet, or they have to be confirmed.
 		nodes = slices.Clone(l.Replication.Nodes())
 	}
-	return nodes, cmp.Or(strings.Join(problems, "; "), l.problem, "removing the old copies from the log")
+	return nodes, cmp.Or(strings.Join(problems, "; "), l.problem, l.letterWait, "removing the old copies from the log")
 }
 
 // Write appends the status to the response of a kinds.CallErasureStatus.

@@ -208,8 +208,10 @@ var routeAccesses = map[string]routeAccess{
 	"GET /v1/topics/{topic}/replay":            {target: "/v1/topics/orders/replay?stream=0:1", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/streams":           {target: "/v1/topics/orders/streams", topic: "orders", operation: kadm.OpRead},
 
-	"DELETE /v1/topics/{topic}/streams/{stream}":      {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
-	"GET /v1/topics/{topic}/streams/{stream}/erasure": {target: "/v1/topics/orders/streams/1/erasure", topic: "orders", operation: kadm.OpDescribe},
+	"DELETE /v1/topics/{topic}/streams/{stream}":                  {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
+	"GET /v1/topics/{topic}/streams/{stream}/erasure":             {target: "/v1/topics/orders/streams/1/erasure", topic: "orders", operation: kadm.OpDescribe},
+	"DELETE /v1/topics/{topic}/records/{partition}/{offset}":      {target: "/v1/topics/orders/records/0/0", topic: "orders", operation: kadm.OpDelete},
+	"GET /v1/topics/{topic}/records/{partition}/{offset}/erasure": {target: "/v1/topics/orders/records/0/0/erasure", topic: "orders", operation: kadm.OpDescribe},
 	"POST /v1/topics/{topic}/append": {
 		target: "/v1/topics/orders/append", body: `{"events":[` + tagged("e0", "1", "order.placed", "") + `]}`, topic: "orders", operation: kadm.OpWrite,
 	},

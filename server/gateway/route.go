@@ -44,6 +44,8 @@ func (s *Server) addRoutes() {
 	serve("GET", topic+"/replay", "stream_replay", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.replayStreams))
 	serve("GET", topic+"/records", "records_read", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.readRecords))
 	serve("POST", topic+"/records", "records_write", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.writeRecords))
+	serve("DELETE", topic+"/records/{partition}/{offset}", "record_erase", onTopic(access.Delete), s.throttle(access.ProducerByteRate, s.eraseRecord))
+	serve("GET", topic+"/records/{partition}/{offset}/erasure", "record_erasure", onTopic(access.Describe), s.throttle(access.ConsumerByteRate, s.recordErasure))
 	serve("GET", "/v1/story", "story", permission{readsTopics: true}, s.throttle(access.ConsumerByteRate, s.story))
 
 	serve("POST", topic+"/queues/{group}/receive", "queue_receive", queueWorker, s.throttle(access.ConsumerByteRate, s.receive))

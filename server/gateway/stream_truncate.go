@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
 )
 
@@ -97,18 +98,40 @@ func (s *Server) erasureStatus(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusNotFound, "no-erasure", "the stream has no erasure",
 			"no event of stream %q was erased; start an erasure with DELETE and erase=true", truncate(r.Variable("stream")))
 	}
+	return s.respondErasure(r, fasthttp.StatusOK, &status)
+}
+
+// keptCopies names a queue whose dead letters keep their copies, unless the client may not describe it.
+type keptCopies struct {
+	Queue string `json:"queue,omitempty"`
+	Topic string `json:"deadLetterTopic,omitempty"`
+}
+
+func (s *Server) respondErasure(r *httpserver.Request, code int, status *erasure.Status) error {
 	response := struct {
-		State        string  `json:"state"`
-		Before       int64   `json:"before"`
-		PendingNodes []int32 `json:"pendingNodes,omitempty"`
-		Detail       string  `json:"detail,omitempty"`
-	}{"pending", status.Before, status.PendingNodes, status.Detail}
+		State        string       `json:"state"`
+		Before       int64        `json:"before"`
+		PendingNodes []int32      `json:"pendingNodes,omitempty"`
+		Detail       string       `json:"detail,omitempty"`
+		Copies       []keptCopies `json:"copies,omitempty"`
+	}{"pending", status.Before, status.PendingNodes, status.Detail, nil}
 	if status.Done {
 		response.State = "done"
 	}
+	view := s.config.Broker.View()
+	topic := view.TopicByName(r.Variable("topic"))
+	for g := range view.Groups() {
+		switch {
+		case topic == nil || !g.KeepsCopiesOf(topic):
+		case s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}):
+			response.Copies = append(response.Copies, keptCopies{g.Name, g.Options.DeadLetterTopic})
+		default:
+			response.Copies = append(response.Copies, keptCopies{})
+		}
+	}
 	body, err := json.Marshal(response)
 	if err == nil {
-		respondJSON(r, fasthttp.StatusOK, body)
+		respondJSON(r, code, body)
 	}
 	return err
 }

@@ -10,10 +10,12 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// An Erasure is the unfinished erasure of a stream's oldest events.
+// An Erasure is the unfinished erasure of a stream's oldest events, or of an ErasedRecord.
 type Erasure struct {
 	Partition record.Partition
 	Key       []byte
+	// OfRecord says that Key encodes an offset. Before then only identifies the request.
+	OfRecord bool
 	// From and Before bound the versions that may not be redacted yet. Before is 0 if nothing is
 	// pending.
 	From, Before int64
@@ -21,42 +23,50 @@ type Erasure struct {
 	Redacted record.Index
 }
 
-// ErasureKey returns the key of a kinds.RowErasure.
-func ErasureKey(partition record.Partition, key []byte) []byte {
-	return append(binary.BigEndian.AppendUint32([]byte{kinds.RowErasure}, uint32(partition)), key...)
+// row returns the key of a kinds.RowErasure or kinds.RowRecordErasure.
+func (e *Erasure) row() []byte {
+	kind := kinds.RowErasure
+	if e.OfRecord {
+		kind = kinds.RowRecordErasure
+	}
+	return append(binary.BigEndian.AppendUint32([]byte{kind}, uint32(e.Partition)), e.Key...)
 }
+
+// Name identifies what is erased.
+func (e *Erasure) Name() string { return string(e.row()) }
 
 // Write puts the erasure's row into a batch, or deletes it if nothing is pending.
 func (e *Erasure) Write(batch *index.Batch, shard record.Shard) {
 	if e.Before == 0 {
-		batch.Delete(shard, ErasureKey(e.Partition, e.Key))
+		batch.Delete(shard, e.row())
 		return
 	}
 	value := binary.LittleEndian.AppendUint64(nil, uint64(e.From))
 	value = binary.LittleEndian.AppendUint64(value, uint64(e.Before))
-	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Redacted)))
+	batch.Put(shard, e.row(), binary.LittleEndian.AppendUint64(value, uint64(e.Redacted)))
 }
 
-// ParseErasure decodes a kinds.RowErasure, and copies the stream's key.
+// ParseErasure decodes a kinds.RowErasure or kinds.RowRecordErasure, and copies the key.
 func ParseErasure(key, value []byte) (Erasure, error) {
-	if len(key) < 5 || len(value) != 24 {
+	if len(key) < 5 || len(value) != 24 || key[0] == kinds.RowRecordErasure && len(key) != 13 {
 		return Erasure{}, sizeError("erasure row", len(value))
 	}
 	return Erasure{
 		Partition: record.Partition(binary.BigEndian.Uint32(key[1:])),
 		Key:       bytes.Clone(key[5:]),
+		OfRecord:  key[0] == kinds.RowRecordErasure,
 		From:      int64(binary.LittleEndian.Uint64(value)),
 		Before:    int64(binary.LittleEndian.Uint64(value[8:])),
 		Redacted:  record.Index(binary.LittleEndian.Uint64(value[16:])),
 	}, nil
 }
 
-// ReadErasure returns what is pending for a stream.
-func ReadErasure(db *index.Index, shard record.Shard, partition record.Partition, key []byte) (Erasure, error) {
-	row := ErasureKey(partition, key)
+// ReadErasure returns what is pending for the stream or the record of an erasure.
+func ReadErasure(db *index.Index, shard record.Shard, of *Erasure) (Erasure, error) {
+	row := of.row()
 	value, ok, err := db.Get(shard, row)
 	if err != nil || !ok {
-		return Erasure{Partition: partition, Key: bytes.Clone(key)}, err
+		return Erasure{Partition: of.Partition, Key: bytes.Clone(of.Key), OfRecord: of.OfRecord}, err
 	}
 	return ParseErasure(row, value)
 }
@@ -72,14 +82,18 @@ const (
 
 const erasureStepBytes = 13
 
-// AppendStep appends a kinds.CommandErasure.
+// AppendStep appends a kinds.CommandErasure or kinds.CommandRecordErasure.
 func (e *Erasure) AppendStep(dst []byte, step ErasureStep) []byte {
 	body := binary.LittleEndian.AppendUint32(nil, uint32(e.Partition))
 	body = append(binary.LittleEndian.AppendUint64(body, uint64(e.Before)), byte(step))
-	return record.AppendCommand(dst, kinds.CommandErasure, append(body, e.Key...))
+	kind := kinds.CommandErasure
+	if e.OfRecord {
+		kind = kinds.CommandRecordErasure
+	}
+	return record.AppendCommand(dst, kind, append(body, e.Key...))
 }
 
-// ParseErasureStep decodes the body of a kinds.CommandErasure. The key refers to b.
+// ParseErasureStep decodes the body of either command, without OfRecord. The key refers to b.
 func ParseErasureStep(b []byte) (Erasure, ErasureStep, error) {
 	if len(b) < erasureStepBytes {
 		return Erasure{}, 0, sizeError("erasure command", len(b))

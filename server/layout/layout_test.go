@@ -50,10 +50,15 @@ func TestReleasedBytes(t *testing.T) {
 		"05" + rowHex:                row.Append(nil),
 		"06" + rowHex + compactedHex: rewritten.Append(nil),
 		"70 00000001":                PartitionKey(1),
-		"65 00000001 6b":             ErasureKey(1, []byte("k")),
+		"65 00000001 6b":             (&Erasure{Partition: 1, Key: []byte("k")}).row(),
 		"73 0000000000000001":        SegmentKey(1),
 		"78 0000000000000001":        SkippedKey(1),
 		"0100000000000000":           AppendSegmentRow(nil, 1),
+
+		"1b000000 14000000 01000000 0200000000000000 0300000000000000":    ErasedRecord{1, 2, 3}.Append(nil),
+		"1c000000 15000000 01000000 0100000000000000 02 0000000000000002": ErasedRecord{1, 2, 3}.Erasure().AppendStep(nil, ErasureDone),
+		"6e 00000001 0000000000000002":                                    ErasedRecord{1, 2, 3}.row(),
+		"6b 00000001 0000000000000002":                                    ErasedRecord{1, 2, 3}.Erasure().row(),
 	} {
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") {
 			t.Errorf("encoded %x, want %s", got, want)

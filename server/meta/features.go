@@ -92,6 +92,8 @@ const (
 	DeletedPendingOffsets Feature = 10
 	// TrackedObjects lets leaders record a partition's first upload, and the deletion of its last object.
 	TrackedObjects Feature = 10
+	// ErasedRecords allows erasures by position, for records without a key and for dead letters.
+	ErasedRecords Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

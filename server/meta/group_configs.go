@@ -51,6 +51,12 @@ func (o *GroupOptions) Copies(t *Topic) bool {
 	return o.CopyDeadLetters && (!t.Options.Compact || !o.SparesCompacted)
 }
 
+// KeepsCopiesOf reports whether a queue has asked for copies of an event store's events, which an
+// erasure therefore leaves in its dead letters.
+func (g *Group) KeepsCopiesOf(t *Topic) bool {
+	return t.Options.EventStore && g.Consumes(t.ID) && g.Options.DeadLetterTopic != "" && g.Options.Copies(t)
+}
+
 // checkEventTypes rejects what looks like a pattern or another separator, with which all events would be skipped.
 func checkEventTypes(value string) error {
 	if strings.ContainsAny(value, `*;|["`) {

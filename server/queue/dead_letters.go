@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,17 +15,6 @@ import (
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
-)
-
-// The headers of a dead letter, as in Kafka (KIP-1191). All values are text.
-const (
-	headerPrefix     = "__dlq.errors."
-	headerTopic      = headerPrefix + "topic"
-	headerPartition  = headerPrefix + "partition"
-	headerOffset     = headerPrefix + "offset"
-	headerGroup      = headerPrefix + "group"
-	headerDeliveries = headerPrefix + "delivery.count"
-	headerMessage    = headerPrefix + "message"
 )
 
 const (
@@ -117,6 +107,10 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 	if err != nil {
 		return nil, err
 	}
+	defer source.Quote()()
+	if dead, err = s.withoutErasedReasons(ctx, source, dead); err != nil {
+		return nil, err
+	}
 	limit, copies := target.MaxAppendBytes(), map[record.Offset]subscription.Event{}
 	if options.Copies(source.Topic()) {
 		if dead, err = s.readCopies(ctx, source, dead, limit, copies); err != nil {
@@ -145,6 +139,33 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 		}
 		most = max(builder.Count()/2, 1)
 	}
+}
+
+// withoutErasedReasons replaces the errors about erased records. A worker may have got the record before
+// its erasure, which has then searched the dead letters too early.
+func (s *Service) withoutErasedReasons(ctx context.Context, source *broker.Partition, dead []delivery.Dead) (_ []delivery.Dead, failure error) {
+	if options := &source.Topic().Options; !options.EventStore && !options.TakesDeadLetters {
+		return dead, nil
+	}
+	var quoting []delivery.Range
+	for _, d := range dead {
+		if d.Reason != "" {
+			quoting = append(quoting, d.Range)
+		}
+	}
+	dead, i := slices.Clone(dead), 0
+	err := s.readRanges(ctx, source, quoting, func(e *subscription.Event, _ int32) bool {
+		for dead[i].Last < e.Offset {
+			i++
+		}
+		_, redacted := (&record.Record{Headers: e.Headers}).Header("ce_erased")
+		var byPosition bool
+		if byPosition, failure = source.IsErased(e.Offset); byPosition || redacted && e.Value == nil {
+			dead[i].Reason = delivery.ErasedReason
+		}
+		return failure == nil
+	})
+	return dead, cmp.Or(err, failure)
 }
 
 // isBadRecord reports whether a topic has rejected a batch for its contents.
@@ -211,21 +232,14 @@ func sizeOf(e *subscription.Event) int {
 
 // newLetter adds the headers of a dead letter to the copy of a record, which may be empty.
 func newLetter(name string, source *broker.Partition, offset record.Offset, d delivery.Dead, letter subscription.Event) subscription.Event {
-	message := "a worker rejected the record"
-	if d.Cause == delivery.OverLimit {
-		message = "the record reached its delivery limit"
-	}
-	if d.Reason != "" {
-		message += ": " + d.Reason
-	}
 	letter.Headers = withoutLetterHeaders(letter.Headers)
 	for _, h := range [][2]string{
-		{headerTopic, source.Topic().Name},
-		{headerPartition, strconv.Itoa(int(source.Number()))},
-		{headerOffset, strconv.FormatInt(int64(offset), 10)},
-		{headerGroup, name},
-		{headerDeliveries, strconv.Itoa(int(d.Deliveries))},
-		{headerMessage, message},
+		{delivery.HeaderTopic, source.Topic().Name},
+		{delivery.HeaderPartition, strconv.Itoa(int(source.Number()))},
+		{delivery.HeaderOffset, strconv.FormatInt(int64(offset), 10)},
+		{delivery.HeaderGroup, name},
+		{delivery.HeaderDeliveries, strconv.Itoa(int(d.Deliveries))},
+		{delivery.HeaderMessage, d.Message()},
 	} {
 		letter.Headers = append(letter.Headers, record.Header{Key: []byte(h[0]), Value: []byte(h[1])})
 	}
@@ -233,7 +247,7 @@ func newLetter(name string, source *broker.Partition, offset record.Offset, d de
 }
 
 func withoutLetterHeaders(headers []record.Header) []record.Header {
-	return slices.DeleteFunc(slices.Clone(headers), func(h record.Header) bool { return strings.HasPrefix(string(h.Key), headerPrefix) })
+	return slices.DeleteFunc(slices.Clone(headers), func(h record.Header) bool { return strings.HasPrefix(string(h.Key), delivery.HeaderPrefix) })
 }
 
 // deadLetterPartition returns where the letters of a partition go. It creates the topic if the

@@ -95,10 +95,10 @@ func (s *Service) readJobs(ctx context.Context, g *meta.Group, l *listing, visit
 		rest = rest[slices.IndexFunc(rest, func(u delivery.Unsettled) bool { return u.Last >= e.Offset }):]
 		job := Job{e, rest[0].Stage, failures, rest[0].Due, nil}
 		if letter := (record.Record{Headers: e.Headers}); areLetters {
-			text, _ := letter.Header(headerDeliveries)
+			text, _ := letter.Header(delivery.HeaderDeliveries)
 			count, _ := strconv.ParseInt(string(text), 10, 32) // Any producer may have written the record.
 			job.Stage, job.Failures = stageDead, int32(count)
-			job.Error, _ = letter.Header(headerMessage)
+			job.Error, _ = letter.Header(delivery.HeaderMessage)
 		} else if eventType, _ := letter.Header("ce_type"); job.Stage == delivery.StageReady && failures == 0 && !g.Options.Delivers(eventType) {
 			return true
 		} else if g.Options.Delays && job.Due == 0 { // The leader has not read the headers beyond its cursor.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -146,28 +145,23 @@ func (s *Service) readLetters(g *meta.Group, messages []Message, acks []Acknowle
 	for i := range messages {
 		m := &messages[i]
 		acks[i] = Acknowledgement{Receipt: m.Receipt, Outcome: delivery.Accept}
-		header := func(name string) string {
-			value, _ := (&record.Record{Headers: m.Headers}).Header(name)
-			return string(value)
-		}
-		number, badNumber := strconv.ParseUint(header(headerPartition), 10, 31)
-		offset, badOffset := strconv.ParseUint(header(headerOffset), 10, 62)
-		if header(headerGroup) != g.Name || badNumber != nil || badOffset != nil {
+		subject, ok := delivery.SubjectOf(&record.Record{Headers: m.Headers})
+		if !ok || subject.Queue != g.Name {
 			result.Skipped++
 			continue
 		}
-		l := &letter{Message: m, offset: record.Offset(offset), revival: delivery.Postponed, ack: &acks[i]}
-		topic := s.broker.View().TopicByName(header(headerTopic))
+		l := &letter{Message: m, offset: subject.Offset, revival: delivery.Postponed, ack: &acks[i]}
+		topic := s.broker.View().TopicByName(subject.Topic)
 		if topic == nil && !l.hasCopy() {
 			result.Lost++
 			continue
 		}
 		if topic != nil && g.Consumes(topic.ID) { // A topic that was created again may have fewer partitions.
-			l.source, _ = s.broker.PartitionOf(topic, int32(int(number)%len(topic.Partitions))) // It fails if the topic has just been deleted.
+			l.source, _ = s.broker.PartitionOf(topic, int32(int(subject.Partition)%len(topic.Partitions))) // It fails if the topic has just been deleted.
 		}
 		if l.source == nil {
-			result.Problem = fmt.Sprintf("the queue does not consume topic %.249q; add the topic to it, and redrive again", header(headerTopic))
-		} else if m.Timestamp < topic.Created.UnixMilli() && (l.hasCopy() || !topic.HasCopied(int32(number), l.offset)) || int(number) >= len(topic.Partitions) {
+			result.Problem = fmt.Sprintf("the queue does not consume topic %.249q; add the topic to it, and redrive again", subject.Topic)
+		} else if m.Timestamp < topic.Created.UnixMilli() && (l.hasCopy() || !topic.HasCopied(subject.Partition, l.offset)) || int(subject.Partition) >= len(topic.Partitions) {
 			l.revival = delivery.Gone // The offset is one of a deleted topic with the same name.
 		} else if place := (Receipt{Partition: l.source.ID(), Offset: l.offset}); seen[place] {
 			result.Skipped++

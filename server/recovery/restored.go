@@ -63,6 +63,21 @@ func (r *Restored) Erase(at meta.PartitionInfo, key []byte, before int64) (chang
 	})
 }
 
+// EraseRecord is Erase for a record without a key. The node leaves a record with another timestamp alone.
+func (r *Restored) EraseRecord(at meta.PartitionInfo, offset record.Offset, timestamp int64) (changed bool, err error) {
+	last, found, err := r.Index.LastRun(at.Partition)
+	if err != nil || !found || offset > last.Last {
+		return false, err
+	}
+	if _, known, err := layout.ReadErasedRecord(r.Index, at.Shard, at.Partition, offset); err != nil || known {
+		return false, err
+	}
+	return true, r.update(func(batch *index.Batch) error {
+		layout.ErasedRecord{Partition: at.Partition, Offset: offset, Timestamp: timestamp}.Write(batch, at.Shard)
+		return nil
+	})
+}
+
 // MayHave reports whether a topic may have unerased records of a key that were, or later became, its events
 // below a version.
 func (r *Restored) MayHave(topic *meta.Topic, key []byte, before int64) (bool, error) {
@@ -86,6 +101,9 @@ func (r *Restored) MayHave(topic *meta.Topic, key []byte, before int64) (bool, e
 func (r *Restored) Finish(nodes *members.Registry, restore meta.Restore) error {
 	for shard := range r.shards {
 		err := r.update(func(batch *index.Batch) error {
+			if err := r.repeatRecordErasures(batch, shard, func(layout.ErasedRecord) bool { return true }); err != nil {
+				return err
+			}
 			return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, value []byte) error {
 				partition, key, start, err := layout.ParseStreamStart(row, value)
 				if err == nil && start.Erased > 0 {

@@ -37,6 +37,34 @@ func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retain
 	})
 }
 
+// reconcileErasedRecords does the same for the records that were erased by their position.
+func (r *repair) reconcileErasedRecords(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
+	if r.Intact && len(r.Records) == 0 {
+		return nil
+	}
+	return r.repeatRecordErasures(batch, shard, func(erased layout.ErasedRecord) bool {
+		kept := retained[erased.Partition]
+		return len(kept) > 0 && erased.Offset <= kept[len(kept)-1].Last
+	})
+}
+
+// repeatRecordErasures forgets the erasures of lost records, whose offsets new ones will get.
+func (r *repair) repeatRecordErasures(batch *index.Batch, shard record.Shard, survives func(layout.ErasedRecord) bool) error {
+	return r.scan(shard, []byte{kinds.RowErasedRecord}, func(row, value []byte) error {
+		erased, err := layout.ParseErasedRecord(row, value)
+		if err != nil {
+			return err
+		}
+		erasure := erased.Erasure()
+		if !survives(erased) {
+			batch.Delete(shard, row)
+			erasure.Before = 0
+		}
+		erasure.Write(batch, shard)
+		return nil
+	})
+}
+
 // nextVersion returns the version after a stream's newest event that the log still has.
 func (r *repair) nextVersion(partition record.Partition, key []byte, kept restore.Ranges) (int64, error) {
 	for from := int64(-1); ; {

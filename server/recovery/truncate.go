@@ -53,6 +53,9 @@ func (r *repair) truncateLost(shard record.Shard) error {
 		if err == nil {
 			err = r.reconcileQueues(batch, shard)
 		}
+		if err == nil {
+			err = r.reconcileErasedRecords(batch, shard, retained)
+		}
 		if err != nil {
 			return err
 		}

@@ -57,6 +57,7 @@ var layers = map[string][]string{
 	"server/erasure": {
 		"log", "log/index", "log/record", "replication",
 		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags", "server/tier",
+		"server/delivery", "server/subscription",
 	},
 	"server/tier": {
 		"log", "log/index", "log/record", "replication", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc",

@@ -20,7 +20,7 @@ import (
 func New(g *cli.Globals) *cobra.Command {
 	return cli.NewParent("stream", "Append to, read, list and erase streams of events",
 		newStreamAppend(g), newStreamCommit(g), newStreamRead(g), newStreamFollow(g), newStreamList(g),
-		newStreamTruncate(g), newStreamErase(g))
+		newStreamTruncate(g), newStreamErase(g), newRecordErase(g))
 }
 
 // parseExpected reads --expect.

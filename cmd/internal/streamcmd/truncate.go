@@ -47,7 +47,8 @@ func newStreamErase(g *cli.Globals) *cobra.Command {
 		Use:   "erase TOPIC KEY",
 		Short: "Remove the data of a stream's events from all disks",
 		Long: `Truncate a stream and remove the data of those events from every node's disk,
-which cannot be undone. Their key, ids, sources, types and tags stay.
+which cannot be undone. Their key, ids, sources, types and tags stay. Dead
+letters lose the workers' errors about the events.
 
 The command waits until all nodes are done, including nodes that are down. The
 erasure goes on if you interrupt the command. Resume the wait with --wait-only,
@@ -104,6 +105,8 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	}
 	result, err := truncate(limited, expected, before)
 	switch {
+	case errors.Is(err, client.ErrStreamNotFound) && c.erase && key == "":
+		return command.WithHint(err, "erase a record without a key with 'stela stream erase-record'")
 	case errors.Is(err, client.ErrStreamNotFound):
 		return command.WithHint(err, "list the streams with 'stela stream list'")
 	case client.IsUnknownTopic(err):
@@ -119,6 +122,7 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return command.WithHint(err, "the erasure goes on; to wait for it, use --wait-only instead of --before")
 	}
+	nameCopies(c.Globals, status)
 	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
 	t.Add(result.Start, result.Version, status.String())
 	return c.Print(truncatedStream{result, &status}, t)
@@ -167,6 +171,7 @@ func (c *streamTruncate) resume(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return err
 	}
+	nameCopies(c.Globals, status)
 	t := &command.Table{Header: []string{"BEFORE", "ERASURE"}}
 	t.Add(status.Before, status.String())
 	return c.Print(status, t)
