@@ -126,8 +126,12 @@ func (p *Partition) ColdTime(offset record.Offset) int64 {
 
 // readCold is readForFetch for the part of a cold run from an offset on, to which it narrows the run.
 func (f *fetchPass) readCold(ctx context.Context, p *partitionState, run *index.Run, offset record.Offset, room int) ([]byte, *frame.Frame, error) {
+	to := record.Offset(math.MaxInt64)
+	if f.noColdReadAhead {
+		to = offset + 1
+	}
 	blocks, err := f.broker.tier.Read(ctx, tier.Request{
-		Shard: p.shard.id, Run: run, From: offset, To: math.MaxInt64, MaxBytes: room, MustFit: f.bytes > 0, NoWait: !f.awaitCold || f.bytes > 0,
+		Shard: p.shard.id, Run: run, From: offset, To: to, MaxBytes: room, MustFit: f.bytes > 0, NoWait: !f.awaitCold || f.bytes > 0,
 	})
 	if err != nil {
 		return nil, nil, err

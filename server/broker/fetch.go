@@ -126,7 +126,7 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memor
 		result = &FetchResult{Partitions: make([]FetchedPartition, len(request.Partitions))}
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
-	f.memoryOnly, f.awaitCold, result.diskBytes = memoryOnly, request.AwaitCold, 0
+	f.memoryOnly, f.awaitCold, f.noColdReadAhead, result.diskBytes = memoryOnly, request.AwaitCold, request.NoColdReadAhead, 0
 	f.consumer = b.placeConsumer(request)
 	urgent := false
 	plan := f.plan(request)
@@ -155,6 +155,8 @@ type fetchPass struct {
 	full       bool // there is more than the limits allow
 	committed  bool // as in the request
 	awaitCold  bool // likewise
+
+	noColdReadAhead bool // likewise
 
 	leadership LeadershipChecks // nil until there is need
 	consumer   consumerPlace

@@ -82,6 +82,8 @@ type FetchRequest struct {
 	AwaitCold  bool        // wait for the first cold batch, whatever MaxWait says
 	Rack       string      // of the consumer; "": it reads only from leaders
 	Listener   string      // through which the consumer reaches the nodes
+
+	NoColdReadAhead bool // download only the blocks that the answer needs
 }
 
 // FetchMemory bounds the memory of fetches. Its methods are called from Fetch only.

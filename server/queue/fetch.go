@@ -155,6 +155,7 @@ func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first 
 		start = max(0, slices.IndexFunc(f.Partitions, func(p *broker.Partition) bool { return p.ID() == first.ID() }))
 	}
 	result.retry, result.loading = 0, false
+	result.reader.gate = coldGate{backlogs: &s.cold, group: f.Group, partitions: f.Partitions}
 	for i := 0; i < len(f.Partitions) && request.MaxRecords > 0 && ctx.Err() == nil; i++ {
 		d := Delivered{Partition: f.Partitions[(start+i)%len(f.Partitions)]}
 		d.commit, d.Err = s.use(ctx, f.Group, d.Partition, func(a *active) (err error) {
@@ -175,8 +176,12 @@ func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first 
 			}
 			return err
 		})
-		if errors.Is(d.Err, apierr.ErrLoading) { // The download wakes the waiting workers.
+		isLoading := errors.Is(d.Err, apierr.ErrLoading)
+		if isLoading { // The download wakes the waiting workers.
 			d.Err, result.loading = nil, true
+		}
+		if result.reader.gate.endTurn(&d, isLoading) {
+			result.retry = sooner(result.retry, time.Millisecond)
 		}
 		if d.Records > 0 || d.Err != nil {
 			result.Partitions = append(result.Partitions, d)

@@ -19,6 +19,7 @@ type reader struct {
 	ctx    context.Context
 	broker *broker.Broker
 	memory broker.FetchMemory // may be nil
+	gate   coldGate
 
 	active *active
 	bytes  int // to read at once
@@ -43,9 +44,18 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 		return delivery.Stored{First: offset}, nil
 	}
 	if r.chunk == nil || offset < r.from || offset >= r.chunk.Partitions[0].Next {
+		readAhead := true
+		if p := r.active.partition; p.Topic().Options.Tiered {
+			if start, err := p.LocalStart(); err == nil && offset < start { // The fetch reports an error.
+				var ok bool
+				if ok, readAhead = r.gate.admit(p, r.keep); !ok {
+					return r.fail(apierr.ErrLoading)
+				}
+			}
+		}
 		r.dropChunk()
 		r.chunk = r.broker.Fetch(r.ctx, &broker.FetchRequest{
-			MaxBytes: r.bytes, Committed: r.active.options.ReadCommitted, Memory: r,
+			MaxBytes: r.bytes, Committed: r.active.options.ReadCommitted, Memory: r, NoColdReadAhead: !readAhead,
 			Partitions: []broker.FetchPartition{{Partition: r.active.partition, Offset: offset, MaxBytes: r.bytes, LeaderEpoch: -1}},
 		})
 		r.slices = r.chunk.Partitions[0].Batches

@@ -41,6 +41,8 @@ type Service struct {
 	slots    sync.Map      // see callSlots
 	sessions sync.Map      // the open *Session of each Kafka worker
 
+	cold coldBacklogs
+
 	discarded *metrics.Counter // see Backlog
 
 	access      *access.Control // nil without access control; constant once accessKnown is set
@@ -57,6 +59,7 @@ type Service struct {
 // New returns a Service that also answers the other nodes. It must be called before the transport starts.
 func New(config Config) *Service {
 	s := &Service{config: config, broker: config.Broker, started: time.Now(), leading: map[record.Shard]*leadership{}}
+	s.cold.all = map[backlogKey]*coldBacklog{}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.discarded = config.Metrics.Counter("stela_queue_discarded_records_total",
 		"Unsettled records that queues lost because a request to this node deleted or reset them, or removed their topics.")

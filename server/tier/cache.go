@@ -73,7 +73,6 @@ func (p *piece) isOutdated() bool { return p.err != nil && time.Since(p.loadedAt
 // The ranks of pieces, in the order of their eviction.
 const (
 	rankSpent     = iota // No reader is expected.
-	rankIdle             // Its reader has left, or is slow.
 	rankWanted           // Only a reader that waits may evict this rank and the next.
 	rankDirectory        // Without it, the slice's other pieces cannot be found.
 	rankReserved         // It is not evicted.
@@ -88,7 +87,7 @@ func (p *piece) rank(now time.Time) int {
 	case now.Sub(p.loadedAt) < reservedFor:
 		return rankReserved
 	case now.Sub(p.usedAt) >= wantedFor:
-		return rankIdle
+		return rankSpent
 	case p.directory != nil:
 		return rankDirectory
 	}
@@ -173,7 +172,7 @@ func (c *cache) admits(p *piece, why need) bool {
 func (c *cache) isHalfFree(wanted int64) bool {
 	excess, now := c.bytes+wanted-c.tier.config.CacheBytes/2, time.Now()
 	for e := c.byUse.Front(); e != nil && excess > 0; e = e.Next() {
-		if p := e.Value.(*piece); p.rank(now) <= rankIdle {
+		if p := e.Value.(*piece); p.rank(now) == rankSpent {
 			excess -= p.memory()
 		}
 	}

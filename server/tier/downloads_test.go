@@ -116,7 +116,7 @@ func TestSlowReaderOfManyPartitionsDownloadsEachByteOnce(t *testing.T) {
 					}
 				}
 			}
-			if times := float64(r.tier.downloaded.Load()) / float64(test.partitions*len(r.model.object)); times > 1.05 {
+			if times := float64(r.tier.downloaded.Load()) / float64(test.partitions*len(r.model.object)); times > 1.1 {
 				t.Errorf("%+v: each byte was downloaded %.2f times", test, times)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,6 +40,8 @@ type Tier struct {
 	Dir string
 
 	faults sync.Map // the Fault of each node, and of all under 0
+
+	Downloaded atomic.Int64 // counts the bytes of the ranges that the nodes have read
 }
 
 // Configure is for testcluster.NewVirtual.
@@ -101,6 +104,7 @@ func (s store) GetRange(ctx context.Context, key string, offset int64, buffer []
 	if err := s.delay(ctx); err != nil {
 		return err
 	}
+	s.tier.Downloaded.Add(int64(len(buffer)))
 	return s.Store.GetRange(ctx, key, offset, buffer)
 }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/tests/testtier"
 )
@@ -201,4 +203,37 @@ func TestFilterAndResetOnColdRecords(t *testing.T) {
 			f.t.Errorf("got %+v, want one skipped record", got.QueueCounts)
 		}
 	})
+}
+
+func TestLargeColdBatchesAreDownloadedAboutOnce(t *testing.T) {
+	const partitions, jobs, jobBytes = 80, 8, 60_000
+	tier := &testtier.Tier{Dir: t.TempDir()}
+	withQueue(t, 1, nil, func(f *fixture) {
+		_, err := f.admin.UpdatePartitions(f.t.Context(), partitions, topic)
+		f.check(err)
+		options, err := f.ClientConfig().KafkaOptions()
+		f.check(err)
+		producer, err := kgo.NewClient(append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing(),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))...)
+		f.check(err)
+		defer producer.Close()
+		value := make([]byte, jobBytes)
+		for i := range int32(partitions * jobs) {
+			producer.Produce(f.t.Context(), &kgo.Record{Topic: topic, Partition: i % partitions, Value: value}, nil)
+		}
+		f.check(producer.Flush(f.t.Context()))
+		testtier.Freeze(f.t, f.admin, topic)
+		for range partitions * jobs / 4 {
+			messages, err := f.queue.Receive(f.t.Context(), topic, 1, 5*time.Second)
+			if len(messages) != 1 {
+				f.t.Fatalf("got %d messages: %v", len(messages), err)
+			}
+			f.acknowledge(client.Outcomes{Accept: []string{messages[0].Receipt}})
+			time.Sleep(time.Second)
+		}
+		// The rest of the open batches has been downloaded too.
+		if got, most := tier.Downloaded.Load(), int64(partitions*jobs*jobBytes/4+9<<20); got > most {
+			f.t.Errorf("downloaded %d bytes, want at most %d", got, most)
+		}
+	}, tier.Configure)
 }
