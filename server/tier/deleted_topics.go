@@ -79,7 +79,7 @@ func (t *Tier) deletedInTier(view *meta.View, shard record.Shard) (partitions []
 
 // hasObjects reports whether the location has anything of a partition.
 func (l *leader) hasObjects(ctx context.Context, shard record.Shard, partition record.Partition) (bool, error) {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	entries, err := l.config.Store.List(ctx, partitionDir(shard, partition))
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
@@ -62,7 +63,7 @@ func (t *Tier) Redact(ctx context.Context, shard record.Shard, generation uint64
 }
 
 func (t *Tier) download(ctx context.Context, shard record.Shard, s *layout.Slice) ([]byte, *directory, error) {
-	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	ctx, cancel := blob.WithStallTimeout(ctx, transferTimeout)
 	defer cancel()
 	object, err := t.config.Store.Get(ctx, Key(shard, s), nil)
 	if err != nil {
