@@ -68,7 +68,7 @@ func TestGapsOfACopyAreNotCounted(t *testing.T) {
 }
 
 func TestCompactedJobsOfACopyAreCounted(t *testing.T) {
-	withQueue(t, 1, nil, func(f *fixture) {
+	withQueue(t, 1, []string{noHold}, func(f *fixture) {
 		f.replaceByCopy("aa/ab", map[string]string{"cleanup.policy": "compact", "max.compaction.lag.ms": "1000"})()
 		time.Sleep(cleaningTime)
 		f.acknowledge(client.Outcomes{Accept: f.expect("a", "b")})

@@ -52,7 +52,7 @@ func TestDeadLetterHasTheHandlersError(t *testing.T) {
 }
 
 func TestHandlerNamesWhenToRetry(t *testing.T) {
-	withQueue(t, 1, []string{"share.retry.backoff.ms=1000"}, func(f *fixture) {
+	withQueue(t, 1, []string{"share.retry.backoff.ms=1000", noHold}, func(f *fixture) {
 		f.send("a")
 		// The topic does not keep the record for the last delay, so the back-off applies.
 		results := []error{client.RetryAfter(7*time.Second, nil), client.RetryAfter(0, nil), client.RetryAfter(3*time.Second, client.ErrReturn), client.RetryAfter(1000*time.Hour, nil), nil}
@@ -73,7 +73,7 @@ func TestHandlerNamesWhenToRetry(t *testing.T) {
 }
 
 func TestMessagesOfTransactionsAreMarked(t *testing.T) {
-	withQueue(t, 1, nil, func(f *fixture) {
+	withQueue(t, 1, []string{"share.isolation.level=read_uncommitted"}, func(f *fixture) {
 		options, err := f.ClientConfig().KafkaOptions()
 		f.check(err)
 		kafka, err := kgo.NewClient(append(options, kgo.TransactionalID("t"))...)
@@ -115,7 +115,7 @@ func TestRetryTimeCountsTheRecordsAge(t *testing.T) {
 }
 
 func TestReturnWithRefusedRetryTimeUsesNoAttempt(t *testing.T) {
-	withQueue(t, 1, nil, func(f *fixture) {
+	withQueue(t, 1, []string{noHold}, func(f *fixture) {
 		f.send("a", "b")
 		var calls atomic.Int32
 		stop := f.work(client.WorkerConfig{}, func(_ context.Context, m *client.Message) error {
