@@ -111,6 +111,9 @@ type QueueCounts struct {
 	Cancelled   int64  `json:"cancelled"`
 	Skipped     int64  `json:"skipped"`           // for their event type
 	Problem     string `json:"problem,omitempty"` // why dead letters cannot be stored
+
+	// DelayedIncomplete says that Delayed may be too low, because the cluster has not searched the whole backlog.
+	DelayedIncomplete bool `json:"delayedIncomplete,omitempty"`
 }
 
 // A QueueStatus describes a queue, as far as the client may describe its topics.

@@ -111,6 +111,8 @@ const (
 	CallQueueCancel uint8 = 44
 	// CallQueueReport is CallQueueStatus with the totals of removed and cancelled records (server/queue).
 	CallQueueReport uint8 = 45
+	// CallQueueCensus is CallQueueReport with the number of offsets that were not searched for delays (server/queue).
+	CallQueueCensus uint8 = 64
 	// CallQueueList asks a shard's leader which offsets a queue has not settled (server/queue).
 	CallQueueList uint8 = 46
 	// CallQueueCopy asks a shard's leader to append a copy of a record from its own replica (server/queue).

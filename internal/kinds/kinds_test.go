@@ -65,6 +65,7 @@ var released = map[string]int64{
 	"CallQueueRevive":         36,
 	"CallQueueCancel":         44,
 	"CallQueueReport":         45,
+	"CallQueueCensus":         64,
 	"CallQueueList":           46,
 	"CallQueueCopy":           47,
 	"CallQueueProgress":       110,

@@ -68,6 +68,9 @@ type State struct {
 // Epoch returns the epoch of the start that the state began with, or 0 if it has none.
 func (st *State) Epoch() uint64 { return st.epoch }
 
+// Cursor returns the first offset that no worker's request has reached.
+func (st *State) Cursor() record.Offset { return st.cursor }
+
 // Pending returns how many records below the cursor are not settled.
 func (st *State) Pending() (records int) {
 	for _, count := range st.counts {

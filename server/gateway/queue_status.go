@@ -13,19 +13,20 @@ import (
 
 type (
 	queueCounts struct {
-		Backlog     int64  `json:"backlog"`
-		InFlight    int64  `json:"inFlight"`
-		Delayed     int64  `json:"delayed"`
-		Dying       int64  `json:"dying"`
-		OldestAgeMs int64  `json:"oldestAgeMs"`
-		Accepted    int64  `json:"accepted"`
-		Retried     int64  `json:"retried"`
-		Failed      int64  `json:"failed"`
-		Expired     int64  `json:"expired"`
-		Removed     int64  `json:"removed"`
-		Cancelled   int64  `json:"cancelled"`
-		Skipped     int64  `json:"skipped"` // for their event type
-		Problem     string `json:"problem,omitempty"`
+		Backlog           int64  `json:"backlog"`
+		InFlight          int64  `json:"inFlight"`
+		Delayed           int64  `json:"delayed"`
+		Dying             int64  `json:"dying"`
+		OldestAgeMs       int64  `json:"oldestAgeMs"`
+		Accepted          int64  `json:"accepted"`
+		Retried           int64  `json:"retried"`
+		Failed            int64  `json:"failed"`
+		Expired           int64  `json:"expired"`
+		Removed           int64  `json:"removed"`
+		Cancelled         int64  `json:"cancelled"`
+		Skipped           int64  `json:"skipped"` // for their event type
+		Problem           string `json:"problem,omitempty"`
+		DelayedIncomplete bool   `json:"delayedIncomplete,omitempty"`
 	}
 	queueSummary struct {
 		Name   string   `json:"name"`
@@ -56,7 +57,7 @@ type (
 )
 
 func countsOf(s *queue.Status, nowMillis int64) queueCounts {
-	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Removed, s.Cancelled, s.Skipped, s.Problem}
+	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Removed, s.Cancelled, s.Skipped, s.Problem, s.Unexamined > 0}
 	if s.OldestTime != 0 {
 		counts.OldestAgeMs = max(0, nowMillis-s.OldestTime)
 	}

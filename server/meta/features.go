@@ -84,6 +84,8 @@ const (
 	SchemaRegistry Feature = 9
 	// KeptPositions lets a deleted queue keep its positions, so that it continues when it is declared again.
 	KeptPositions Feature = 10
+	// QueueCensus says that every node tells whether it has counted all delayed records of a queue.
+	QueueCensus Feature = 10
 	// KeptErasures lets a deleted topic keep the list of its erased streams, for a later restore of the topic.
 	KeptErasures Feature = 10
 	// DatedSlices allows a slice to say when its last record was written.

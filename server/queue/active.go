@@ -41,6 +41,7 @@ type active struct {
 	burying     bool   // a goroutine stores its dead letters
 	problem     string // why that fails
 	oldest      ageSearch
+	ahead       delayCount
 }
 
 // A commit is a proposed command. It implies all earlier commands of its leadership.

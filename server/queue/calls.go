@@ -33,7 +33,8 @@ func (s *Service) handleCalls() {
 		kinds.CallQueueReceiveBusy: s.handleReceive, kinds.CallQueueNotes: s.handleNotes, kinds.CallQueueSurvey: s.handleSurvey,
 		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus(firstNumbers),
 		kinds.CallQueueLocate: s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
-		kinds.CallQueueReport: s.handleStatus(allNumbers), kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
+		kinds.CallQueueReport: s.handleStatus(reportNumbers), kinds.CallQueueCensus: s.handleStatus(allNumbers),
+		kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
 		kinds.CallQueueProgress: s.handleProgress, kinds.CallQueueAdopt: s.handleAdopt,
 	}
 	for kind, handle := range s.handlers {

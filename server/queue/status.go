@@ -17,6 +17,7 @@ type Status struct {
 	delivery.Status
 
 	OldestTime int64  // since when the oldest unsettled record has been due; 0 if there is none
+	Unexamined int64  // offsets that may have delayed records which Delayed does not count
 	Problem    string // why dead letters cannot be stored
 }
 
@@ -33,12 +34,12 @@ func (s *Status) Add(other *Status) {
 	}
 }
 
-// CallQueueStatus has the first of Status.numbers, and CallQueueReport all.
-const firstNumbers, allNumbers = 8, 11
+// CallQueueStatus, CallQueueReport and CallQueueCensus have this many of Status.numbers.
+const firstNumbers, reportNumbers, allNumbers = 8, 11, 12
 
 // numbers returns the fields that add up, in the order in which nodes exchange them.
 func (s *Status) numbers() []*int64 {
-	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled, &s.Skipped}
+	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled, &s.Skipped, &s.Unexamined}
 }
 
 // A PartitionStatus is the status of a queue in one partition.
@@ -90,8 +91,10 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 		return nil, err
 	}
 	kind, count := kinds.CallQueueStatus, firstNumbers
-	if view.Supports(meta.QueueOutcomes) {
-		kind, count = kinds.CallQueueReport, allNumbers
+	if view.Supports(meta.QueueCensus) {
+		kind, count = kinds.CallQueueCensus, allNumbers
+	} else if view.Supports(meta.QueueOutcomes) {
+		kind, count = kinds.CallQueueReport, reportNumbers
 	}
 	err = callEach(ctx, s, kind, items,
 		func(p *PartitionStatus) *broker.Partition { return p.Partition },
@@ -124,7 +127,8 @@ func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *
 			if status.Status = a.state.Status(a.end); status.Backlog > 0 {
 				status.OldestTime = a.oldestTime(ctx, s.now().Date)
 			}
-			status.Problem = a.problem
+			delayed, unexamined := a.countDelayed(ctx, s.now().Date)
+			status.Delayed, status.Unexamined, status.Problem = status.Delayed+delayed, unexamined, a.problem
 			return nil
 		})
 		if errors.Is(err, errNotSubscribed) { // It is a dead-letter topic before the first redrive.

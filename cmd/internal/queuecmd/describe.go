@@ -54,7 +54,7 @@ func queueTables(q *client.QueueStatus) []*command.Table {
 	head.Add("topics", strings.Join(q.Topics, ", "))
 	head.Add("backlog", q.Backlog)
 	head.Add("in flight", q.InFlight)
-	head.Add("delayed", q.Delayed)
+	head.Add("delayed", delayed(&q.QueueCounts))
 	head.Add("oldest", oldestAge(&q.QueueCounts))
 	head.Add("accepted", q.Accepted)
 	head.Add("retried", q.Retried)
@@ -69,7 +69,7 @@ func queueTables(q *client.QueueStatus) []*command.Table {
 	partitions := &command.Table{Header: []string{"TOPIC", "PARTITION", "OFFSET", "BACKLOG", "IN-FLIGHT", "DELAYED", "OLDEST", "FAILED"}}
 	for i := range q.Partitions {
 		p := &q.Partitions[i]
-		partitions.Add(p.Topic, p.Partition, p.Offset, p.Backlog, p.InFlight, p.Delayed, oldestAge(&p.QueueCounts), p.Failed)
+		partitions.Add(p.Topic, p.Partition, p.Offset, p.Backlog, p.InFlight, delayed(&p.QueueCounts), oldestAge(&p.QueueCounts), p.Failed)
 	}
 	members := &command.Table{Header: []string{"MEMBER", "CLIENT", "HOST"}}
 	for _, m := range q.Members {

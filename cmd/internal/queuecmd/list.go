@@ -35,7 +35,7 @@ func newQueueList(g *cli.Globals) *cobra.Command {
 			if q.DeadLetterTopic != "" {
 				letters = fmt.Sprint(q.DeadLetters)
 			}
-			t.Add(q.Name, cli.JoinNames(q.Topics), q.Backlog, q.InFlight, q.Delayed, oldestAge(&q.QueueCounts), letters, q.Failed)
+			t.Add(q.Name, cli.JoinNames(q.Topics), q.Backlog, q.InFlight, delayed(&q.QueueCounts), oldestAge(&q.QueueCounts), letters, q.Failed)
 		}
 		defer c.warnAboutQueues(queues)
 		return c.Print(queues, t)
@@ -44,8 +44,19 @@ func newQueueList(g *cli.Globals) *cobra.Command {
 
 const queueCountsHelp = `The backlog has all messages that are not settled. It includes those in flight,
 which workers have locked, and the delayed ones, which wait for their due time or
-a retry. Dead letters are counted until a redrive has examined them. Failed
-messages were given up, with or without a dead letter.`
+a retry. In a large backlog, their number may be unknown (?) or a lower bound (+).
+Dead letters are counted until a redrive has examined them. Failed messages were
+given up, with or without a dead letter.`
+
+func delayed(counts *client.QueueCounts) string {
+	switch {
+	case !counts.DelayedIncomplete:
+		return fmt.Sprint(counts.Delayed)
+	case counts.Delayed == 0:
+		return "?"
+	}
+	return fmt.Sprint(counts.Delayed, "+")
+}
 
 // oldestAge returns the age of the oldest record that is not settled.
 func oldestAge(counts *client.QueueCounts) string {

@@ -8,7 +8,7 @@ import { count, plural, shorten } from './format.js';
 import { jobsView } from './jobs.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
-import { givenUpBadge, oldestAge } from './queues.js';
+import { delayedCount, givenUpBadge, oldestAge } from './queues.js';
 import { redrive } from './redrive.js';
 import { Trends } from './trend.js';
 import { badge, button, notice, section } from './widgets.js';
@@ -23,7 +23,7 @@ const partitionColumns = [
   { title: 'Offset', numeric: true, minor: true, cell: (p) => count(p.offset) },
   { title: 'Backlog', numeric: true, sort: (p) => p.backlog, cell: (p) => count(p.backlog) },
   { title: 'In flight', numeric: true, minor: true, cell: (p) => count(p.inFlight) },
-  { title: 'Delayed', numeric: true, minor: true, cell: (p) => count(p.delayed) },
+  { title: 'Delayed', numeric: true, minor: true, cell: delayedCount },
   { title: 'Oldest', numeric: true, sort: (p) => p.oldestAgeMs, cell: oldestAge },
 ];
 
@@ -96,7 +96,7 @@ function totalsOf(queue, trends) {
   return figures(
     ['Backlog', count(queue.backlog)],
     ['In flight', count(queue.inFlight)],
-    ['Delayed', count(queue.delayed)],
+    ['Delayed', delayedCount(queue)],
     ['Oldest', oldestAge(queue)],
     ['Catches up', (queue.backlog === 0 && givenUpBadge(queue)) || trends.outlook('Backlog')],
     ['Dead letters', topic ? [count(queue.deadLetters), h('span', { class: 'muted' }, link('topic', { name: topic }, 'Browse'))] : '–'],

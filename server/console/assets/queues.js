@@ -16,6 +16,12 @@ export function oldestAge(counts) {
   return counts.backlog > 0 ? duration(counts.oldestAgeMs) : '–';
 }
 
+/** @param {QueueCounts} counts */
+export function delayedCount({ delayed, delayedIncomplete }) {
+  if (!delayedIncomplete) return count(delayed);
+  return delayed > 0 ? `at least ${count(delayed)}` : 'unknown';
+}
+
 /**
  * Marks a queue whose failed messages wait for a redrive, or were not kept.
  * @param {QueueSummary} queue
@@ -42,7 +48,7 @@ export function queuesView(page) {
     { title: 'Backlog', numeric: true, sort: (q) => q.backlog, cell: (q) => count(q.backlog) },
     { title: 'Trend', minor: true, cell: (q) => trends.sparkline(q.name) },
     { title: 'In flight', numeric: true, minor: true, sort: (q) => q.inFlight, cell: (q) => count(q.inFlight) },
-    { title: 'Delayed', numeric: true, minor: true, sort: (q) => q.delayed, cell: (q) => count(q.delayed) },
+    { title: 'Delayed', numeric: true, minor: true, sort: (q) => q.delayed, cell: delayedCount },
     { title: 'Oldest', numeric: true, minor: true, sort: (q) => q.oldestAgeMs, cell: oldestAge },
     { title: 'Dead letters', numeric: true, sort: (q) => q.deadLetters, cell: (q) => (q.deadLetterTopic ? count(q.deadLetters) : '–') },
   ];

@@ -189,6 +189,7 @@ export interface QueueCounts {
   backlog: number;
   inFlight: number;
   delayed: number;
+  delayedIncomplete?: boolean;
   dying: number;
   oldestAgeMs: number;
   accepted: number;

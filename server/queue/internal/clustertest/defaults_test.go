@@ -17,10 +17,11 @@ func (f *fixture) health(node int) string {
 }
 
 func TestHealthNamesAQueueThatKeepsOldRecords(t *testing.T) {
-	for _, configs := range [][]string{{"retention.ms=1000"}, {"retention.bytes=1"}, {"cleanup.policy=compact", "max.compaction.lag.ms=1000"}} {
+	for i, configs := range [][]string{{"retention.ms=1000"}, {"retention.bytes=1"}, {"cleanup.policy=compact", "max.compaction.lag.ms=1000"}} {
 		t.Run(configs[0], func(t *testing.T) {
-			withQueue(t, 3, nil, func(f *fixture) {
-				asked := f.leader()%3 + 1
+			nodes := []int{3, 1, 1}[i]
+			withQueue(t, nodes, nil, func(f *fixture) {
+				asked := f.leader()%nodes + 1
 				f.send("a1")
 				f.send("a2")
 				time.Sleep(2 * time.Minute)
@@ -67,5 +68,34 @@ func TestNewQueueRunsOnlyCommittedJobs(t *testing.T) {
 		if start := starts[topic][0].Offset; err != nil || start != 4 {
 			t.Errorf("the topic begins at %d: %v", start, err)
 		}
+	})
+}
+
+func TestDelayedJobsAreCountedWithoutWorkers(t *testing.T) {
+	withQueue(t, 3, []string{"share.delays.enable=true"}, func(f *fixture) {
+		send := func(size int, delay time.Duration) {
+			_, err := f.producer.Send(f.t.Context(), client.Job{Topic: topic, Value: make([]byte, size), Delay: delay})
+			f.check(err)
+		}
+		expect := func(delayed int64, incomplete bool) {
+			t.Helper()
+			if got := f.status().QueueCounts; got.Delayed != delayed || got.DelayedIncomplete != incomplete {
+				t.Errorf("got %+v, want %d delayed, incomplete: %v", got, delayed, incomplete)
+			}
+		}
+		for _, delay := range []time.Duration{time.Hour, 0, time.Minute, time.Hour} {
+			send(1, delay)
+		}
+		expect(3, false)
+		f.check(f.queue.Cancel(f.t.Context(), topic, 0, 3))
+		time.Sleep(time.Minute)
+		expect(1, false)
+		for range 3 {
+			send(600<<10, time.Hour)
+		}
+		expect(3, true)
+		expect(4, false)
+		f.expect("\x00", "\x00")
+		expect(4, false)
 	})
 }
