@@ -22,7 +22,8 @@
 // stela link and back with MirrorMaker. It writes docs/reference/compatibility.md.
 //
 // The TestBehaviour tests, also part of `make clients`, give the same ordinary histories to Kafka and to
-// Stela, and compare what clients then see. -seed chooses the histories.
+// Stela, and compare what clients then see. In some, every partition, producer and consumer must make progress
+// beside busy neighbours. -seed chooses the histories.
 //
 // STELA_BROKERS=host:port,... runs the tests against an existing
 // cluster.

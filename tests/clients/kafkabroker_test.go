@@ -52,7 +52,8 @@ func startKafkaCluster(t *testing.T, size int, heap, listeners string, settings 
 		file := writeProperties(t, append([]string{
 			"process.roles=broker,controller", fmt.Sprint("node.id=", i+1), "controller.quorum.voters=" + strings.Join(voters, ","),
 			"listeners=PLAINTEXT://" + address + ",CONTROLLER://" + testport.Loopback(port+size+i) + listeners, "controller.listener.names=CONTROLLER",
-			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL", "log.dirs=" + t.TempDir(),
+			"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_SSL:SASL_SSL,SASL_PLAINTEXT:SASL_PLAINTEXT",
+			"log.dirs=" + t.TempDir(),
 		}, slices.Concat(replicatedKafka(size), settings)...))
 		command(t, nil, "", "java", jvm(libraries, heap, "kafka.tools.StorageTool", "format", "-t", base64.RawURLEncoding.EncodeToString(id), "-c", file).Args...)
 		cluster = append(cluster, &kafkaProcess{address: address, config: jvm(libraries, heap, "kafka.Kafka", file)})
