@@ -58,6 +58,9 @@ type Config struct {
 	// WithoutUnseen leaves ConflictError.Unseen empty and saves reading those events, for writers that read the stream
 	// anyway or give up.
 	WithoutUnseen bool
+	// WholeStreams makes the node look for an append's ids among all events of their streams, so that it recognizes
+	// a repeat of any age. Such appends use HTTP, and take longer as their streams grow. Nodes of 0.7 ignore it.
+	WholeStreams bool
 	// CacheBytes bounds the events that Stream.Handle keeps for later commands. A negative value keeps none.
 	// Default: 32 MiB.
 	CacheBytes int
@@ -189,7 +192,7 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{config: config.withDefaults(), warnings: cmp.Or(config.Logger, slog.Default()), tracer: spans.New(config.TracerProvider)}
-	if len(config.Brokers) > 0 || len(config.HTTP) == 0 {
+	if (len(config.Brokers) > 0 || len(config.HTTP) == 0) && !config.WholeStreams {
 		c.kafkaAppender = &kafkaAppender{client: c}
 	}
 	c.brokers = newBrokerCheck(config)

@@ -67,6 +67,7 @@ func (s *Stream) appendHTTP(ctx context.Context, expected Expected, events []Eve
 		}
 		r.Header.Set("Content-Type", cloudEventsBatch)
 		r.Header.Set("Expected-Version", expected.String())
+		s.client.askForWholeStreams(r)
 		return r, nil
 	}, unknown)
 	if err != nil {
@@ -76,9 +77,16 @@ func (s *Stream) appendHTTP(ctx context.Context, expected Expected, events []Eve
 	case http.StatusOK, http.StatusCreated:
 		return parseAppended(got)
 	case http.StatusConflict:
-		return AppendResult{}, s.parseConflict(expected, got) // or the topic is not an event store
+		return AppendResult{}, s.parseConflict(expected, got) // or an id is reused, or the topic is not an event store
 	default:
 		return AppendResult{}, fmt.Errorf("append to %s stream %q: %w", s.topic, s.key, got.statusError())
+	}
+}
+
+// askForWholeStreams applies Config.WholeStreams to the request of an append.
+func (c *Client) askForWholeStreams(r *http.Request) {
+	if c.config.WholeStreams {
+		r.Header.Set("Prefer", "whole-stream")
 	}
 }
 
@@ -136,9 +144,9 @@ func (s *Stream) read(ctx context.Context, request ReadRequest, types ...string)
 		target = nextLink(got.header.Get("Link"))
 		// Only a page that a filter has emptied is followed by more events.
 		if target == "" || len(events) == 0 && len(types) == 0 || len(all) >= limit {
-			version, err := strconv.ParseInt(got.header.Get("Stream-Version"), 10, 64)
+			version, err := s.versionOf(got)
 			if err != nil {
-				return nil, 0, fmt.Errorf("read %s stream %q: header Stream-Version %q is not a version", s.topic, s.key, got.header.Get("Stream-Version"))
+				return nil, 0, err
 			}
 			return all, version, nil
 		}

@@ -14,7 +14,8 @@ type Expected int64
 const (
 	// ExpectNone: the stream has no event yet.
 	ExpectNone Expected = -1
-	// ExpectAny: no condition. The server recognizes repeated events only among the newest ones of the stream.
+	// ExpectAny: no condition. The server recognizes repeated events only among the newest ones of the stream,
+	// unless Config.WholeStreams is set.
 	ExpectAny Expected = -2
 	// ExpectExists: the stream has at least one event.
 	ExpectExists Expected = -4
@@ -55,7 +56,7 @@ const (
 
 // An Event is one event of a stream: a CloudEvent whose data is the record's value.
 type Event struct {
-	// ID is unique within the stream for its Source. A retry must have the same ID.
+	// ID is unique within the stream for its Source. A retry must have the same ID, Type and Data; see IsReusedID.
 	ID string
 	// Type says what happened, for example "order.placed".
 	Type string
@@ -194,19 +195,28 @@ func (s *Stream) Read(ctx context.Context, request ReadRequest) ([]Event, int64,
 
 // ReadTypes is like Read, but returns only events of the given types; without any it returns all.
 // The limit counts the events that are returned. Nodes of older releases reject the filter.
-func (s *Stream) ReadTypes(ctx context.Context, request ReadRequest, types ...string) ([]Event, int64, error) {
+func (s *Stream) ReadTypes(ctx context.Context, request ReadRequest, types ...string) (events []Event, version int64, err error) {
+	err = s.skipTruncated(ctx, request, func(request ReadRequest) (err error) {
+		events, version, err = s.read(ctx, request, types...)
+		return err
+	})
+	return events, version, err
+}
+
+// skipTruncated calls read, and again with the stream's start if a forward read from 0 finds it truncated.
+func (s *Stream) skipTruncated(ctx context.Context, request ReadRequest, read func(ReadRequest) error) error {
 	fromStart := request.From == 0 && !request.FromEnd && !request.Backward
 	for {
-		events, version, err := s.read(ctx, request, types...)
+		err := read(request)
 		if rejection, ok := errors.AsType[*StatusError](err); !ok || rejection.Kind != "stream-truncated" {
-			return events, version, err
+			return err
 		}
 		start, err := s.Start(ctx)
 		if err != nil {
-			return nil, 0, err
+			return err
 		}
 		if !fromStart || start <= request.From {
-			return nil, 0, &TruncatedError{Topic: s.topic, Key: s.key, Start: start}
+			return &TruncatedError{Topic: s.topic, Key: s.key, Start: start}
 		}
 		request.From = start
 	}

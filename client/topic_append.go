@@ -93,6 +93,7 @@ func (c *Client) AppendJSON(ctx context.Context, topic string, document []byte) 
 		r, err := http.NewRequestWithContext(ctx, http.MethodPost, base+"/v1/topics/"+url.PathEscape(topic)+"/append", bytes.NewReader(document))
 		if err == nil {
 			r.Header.Set("Content-Type", "application/json")
+			c.askForWholeStreams(r)
 		}
 		return r, err
 	}

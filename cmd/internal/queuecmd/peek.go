@@ -65,49 +65,51 @@ func (c *queuePeek) run(ctx context.Context, name string) (err error) {
 	case len(c.topics) == 0:
 		c.topics, err = c.topicsOf(ctx, name)
 	}
-	messages := []peekedMessage{}
-	for i := 0; err == nil && i < len(c.topics); i++ {
-		messages, err = c.appendTopic(ctx, messages, name, c.topics[i])
+	list := &command.Listing[peekedMessage]{Out: c.Out, Format: c.Output, Header: []string{"ID", "STATE", "FAILURES", "DUE", "KEY", "VALUE"}}
+	if c.dead {
+		list.Header[3] = "ERROR"
+	}
+	more := false
+	for i := 0; err == nil && !more && i < len(c.topics); i++ {
+		more, err = c.printTopic(ctx, list, name, c.topics[i])
 	}
 	if err != nil {
 		return err
 	}
-	if len(messages) > c.limit {
-		messages = messages[:c.limit]
+	if more {
 		defer fmt.Fprintln(c.Err, "there are more; raise --limit")
 	}
-	t := &command.Table{Header: []string{"ID", "STATE", "FAILURES", "DUE", "KEY", "VALUE"}}
-	if c.dead {
-		t.Header[3] = "ERROR"
-	}
-	for _, m := range messages {
-		t.Add(m.ID, m.State, m.Failures, cmp.Or(m.Error, m.Due, "-"), cmp.Or(m.Key, "-"), m.Value)
-	}
-	return c.Print(messages, t)
+	return list.End(nil)
 }
 
-// appendTopic appends the messages of a topic, until the list is longer than the limit.
-func (c *queuePeek) appendTopic(ctx context.Context, list []peekedMessage, name, topic string) ([]peekedMessage, error) {
-	for next, reported := (messageID{topic: topic}), time.Now(); len(list) <= c.limit; next.offset++ {
+// printTopic prints the messages of a topic up to the limit, and reports whether it has more.
+func (c *queuePeek) printTopic(ctx context.Context, list *command.Listing[peekedMessage], name, topic string) (more bool, err error) {
+	for next := (messageID{topic: topic}); !more; next.offset++ {
 		var page []client.ListedMessage
+		room := c.limit - list.Count()
 		err := c.call(ctx, func(ctx context.Context) (err error) {
-			page, err = c.cl.Queue(name).Peek(ctx, topic, next.partition, next.offset, min(c.limit-len(list), listedPerRequest-1)+1)
+			page, err = c.cl.Queue(name).Peek(ctx, topic, next.partition, next.offset, min(room, listedPerRequest-1)+1)
 			return err
 		})
 		if len(page) == 0 {
-			return list, err
+			return false, err
 		}
+		if more = len(page) > room; more {
+			page = page[:room]
+		}
+		var messages []peekedMessage
+		rows := &command.Table{}
 		for i := range page {
 			m, due := &page[i], ""
 			if next.partition, next.offset = m.Partition, m.Offset; !m.Due.IsZero() {
 				due = m.Due.Format(time.RFC3339)
 			}
-			list = append(list, peekedMessage{next.String(), m.State, m.Failures, due, m.Error, string(m.Key), string(m.Value)})
+			messages = append(messages, peekedMessage{next.String(), m.State, m.Failures, due, m.Error, string(m.Key), string(m.Value)})
+			rows.Add(next.String(), m.State, m.Failures, cmp.Or(m.Error, due, "-"), cmp.Or(string(m.Key), "-"), string(m.Value))
 		}
-		if time.Since(reported) >= cli.ProgressAfter {
-			fmt.Fprintf(c.Err, "read %d messages\n", len(list))
-			reported = time.Now()
+		if err := list.Add(messages, rows); err != nil {
+			return false, err
 		}
 	}
-	return list, nil
+	return true, nil
 }

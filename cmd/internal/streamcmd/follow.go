@@ -3,12 +3,8 @@ package streamcmd
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"strconv"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -26,7 +22,7 @@ type streamFollow struct {
 	timeout time.Duration
 
 	printed int
-	widths  []int // of the table's columns so far
+	columns command.Columns
 }
 
 // A followedEvent is the JSON and YAML output of an event of a topic.
@@ -166,7 +162,7 @@ func (c *streamFollow) followTopic(ctx context.Context, cl *client.Client, topic
 
 // eventTable returns a table with one event.
 func eventTable(event client.Event) *command.Table {
-	t := &command.Table{Header: []string{"VERSION", "TIME", "TYPE", "DATA"}}
+	t := &command.Table{Header: eventHeader()}
 	eventRow(t, event)
 	return t
 }
@@ -174,27 +170,5 @@ func eventTable(event client.Event) *command.Table {
 // printOne prints an event as value or as the only row of t, with the header before the first one.
 func (c *streamFollow) printOne(value any, t *command.Table) error {
 	c.printed++
-	return command.PrintOne(c.Out, c.Output, value, func() error {
-		if c.printed == 1 {
-			c.widths = make([]int, len(t.Header))
-			c.align(t.Rows[0]) // The header needs the widths of the first row.
-			if _, err := io.WriteString(c.Out, c.align(t.Header)); err != nil {
-				return err
-			}
-		}
-		_, err := io.WriteString(c.Out, c.align(t.Rows[0]))
-		return err
-	})
-}
-
-// align returns the line for a row. Later rows are unknown, so a column widens when a cell needs it.
-func (c *streamFollow) align(cells []string) string {
-	var line strings.Builder
-	last := len(cells) - 1
-	for i, cell := range cells[:last] {
-		cell = command.Escape(cell)
-		c.widths[i] = max(c.widths[i], utf8.RuneCountInString(cell))
-		fmt.Fprintf(&line, "%-*s  ", c.widths[i], cell)
-	}
-	return line.String() + command.Escape(cells[last]) + "\n"
+	return command.PrintOne(c.Out, c.Output, value, func() error { return c.columns.Write(c.Out, t) })
 }

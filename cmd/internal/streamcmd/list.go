@@ -22,11 +22,6 @@ type streamList struct {
 	timeout time.Duration
 }
 
-type listedStreams struct {
-	Streams []listedStream `json:"streams"`
-	Next    string         `json:"next,omitempty"`
-}
-
 type listedStream struct {
 	Key     any   `json:"key"`
 	Version int64 `json:"version"`
@@ -49,7 +44,7 @@ the cursor with which --after continues it.`,
 	flags.StringVar(&c.prefix, "prefix", "", "only streams whose keys start with this `text`")
 	flags.StringVar(&c.after, "after", "", "continue a list at this `cursor`")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "maximum number of streams; 0 for all")
-	flags.DurationVar(&c.timeout, "timeout", cli.ResponseTimeout, "how long to retry while the cluster is not responding")
+	flags.DurationVar(&c.timeout, "timeout", cli.ResponseTimeout, "how long to retry each request while the cluster is not responding")
 	return cmd
 }
 
@@ -65,12 +60,12 @@ func (c *streamList) run(ctx context.Context, topic string) error {
 		return err
 	}
 	defer cl.Close()
-	response := listedStreams{Streams: []listedStream{}, Next: c.after}
-	t := &command.Table{Header: []string{"KEY", "VERSION"}}
-	for more := true; more; more = response.Next != "" && len(response.Streams) != c.limit {
-		request := client.ListRequest{Prefix: c.prefix, After: response.Next, Limit: streamsPerPage}
+	list := &command.Listing[listedStream]{Out: c.Out, Format: c.Output, Header: []string{"KEY", "VERSION"}, Name: "streams"}
+	after := c.after
+	for more := true; more; more = after != "" && (c.limit == 0 || list.Count() < c.limit) {
+		request := client.ListRequest{Prefix: c.prefix, After: after, Limit: streamsPerPage}
 		if c.limit > 0 {
-			request.Limit = min(streamsPerPage, c.limit-len(response.Streams))
+			request.Limit = min(streamsPerPage, c.limit-list.Count())
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.timeout)
 		page, next, err := cl.ListStreams(ctx, topic, request)
@@ -81,17 +76,23 @@ func (c *streamList) run(ctx context.Context, topic string) error {
 		if err != nil {
 			return explainStream(err)
 		}
+		var streams []listedStream
+		rows := &command.Table{}
 		for _, stream := range page {
-			response.Streams = append(response.Streams, listedStream{Key: recordcmd.TextOrBytes([]byte(stream.Key)), Version: stream.Version})
-			t.Add(stream.Key, stream.Version)
+			streams = append(streams, listedStream{Key: recordcmd.TextOrBytes([]byte(stream.Key)), Version: stream.Version})
+			rows.Add(stream.Key, stream.Version)
 		}
-		response.Next = next
+		if err := list.Add(streams, rows); err != nil {
+			return err
+		}
+		after = next
 	}
-	if err := c.Print(response, t); err != nil {
+	if after == "" {
+		return list.End(nil)
+	}
+	if err := list.End(map[string]any{"next": after}); err != nil {
 		return err
 	}
-	if response.Next != "" {
-		fmt.Fprintln(c.Err, "more streams follow; continue with --after", response.Next)
-	}
+	fmt.Fprintln(c.Err, "more streams follow; continue with --after", after)
 	return nil
 }

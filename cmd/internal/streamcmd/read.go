@@ -3,6 +3,8 @@ package streamcmd
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,11 +25,6 @@ type streamRead struct {
 	timeout  time.Duration
 }
 
-type readStream struct {
-	Version int64          `json:"version"`
-	Events  []printedEvent `json:"events"`
-}
-
 func newStreamRead(g *cli.Globals) *cobra.Command {
 	c := &streamRead{Globals: g}
 	cmd := &cobra.Command{
@@ -45,7 +42,7 @@ func newStreamRead(g *cli.Globals) *cobra.Command {
 	flags.BoolVar(&c.backward, "backward", false, "newest first")
 	flags.StringArrayVar(&c.types, "type", nil, "only events of this `type`; may be repeated")
 	flags.StringVar(&c.until, "until", "", "only events stored up to this `time`: "+command.TimeHelp)
-	flags.DurationVar(&c.timeout, "timeout", cli.ResponseTimeout, "how long to retry while the cluster is not responding")
+	flags.DurationVar(&c.timeout, "timeout", cli.ResponseTimeout, "how long to retry each request while the cluster is not responding")
 	return cmd
 }
 
@@ -69,38 +66,45 @@ func (c *streamRead) run(ctx context.Context, topic, key string) error {
 		return err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	response := readStream{Version: -1, Events: []printedEvent{}}
-	t := &command.Table{Header: []string{"VERSION", "TIME", "TYPE", "DATA"}}
-	for c.limit == 0 || len(response.Events) < c.limit {
-		request.Limit = eventsPerPage
-		if c.limit > 0 {
-			request.Limit = min(eventsPerPage, c.limit-len(response.Events))
-		}
-		events, head, err := cl.Stream(topic, key).ReadTypes(ctx, request, c.types...)
-		if _, truncated := errors.AsType[*client.TruncatedError](err); truncated && c.backward && len(response.Events) > 0 {
-			break // The previous page ended at the stream's start.
-		}
-		if err != nil {
-			return explainStream(err)
-		}
-		response.Version = head
-		for _, event := range events {
-			response.Events = append(response.Events, printEvent(event))
-			eventRow(t, event)
-		}
-		if len(events) < request.Limit {
-			break
-		}
-		last := events[len(events)-1].Version
-		if last == 0 && c.backward {
-			break
-		}
-		request.FromEnd, request.From = false, last+1
-		if c.backward {
-			request.From = last - 1
-		}
+	list := &command.Listing[printedEvent]{Out: c.Out, Format: c.Output, Header: eventHeader(), Name: "events"}
+	if err := c.printPages(ctx, cl.Stream(topic, key), &request, list); err != nil {
+		return err
 	}
-	return c.Print(response, t)
+	return list.End(nil)
+}
+
+// printPages stops at the version that the stream had at first, because writers could be faster than the output.
+func (c *streamRead) printPages(ctx context.Context, stream *client.Stream, request *client.ReadRequest, list *command.Listing[printedEvent]) error {
+	newest := int64(math.MaxInt64)
+	for isFirst := true; request != nil && (c.backward || request.From <= newest); isFirst = false {
+		if request.Limit = eventsPerPage; c.limit > 0 {
+			request.Limit = min(eventsPerPage, c.limit-list.Count())
+		}
+		limited, cancel := context.WithTimeout(ctx, c.timeout)
+		page, err := stream.ReadPage(limited, *request, c.types...)
+		cancel()
+		switch {
+		case errors.As(err, new(*client.TruncatedError)) && c.backward && !isFirst:
+			return nil // The previous page ended at the stream's start.
+		case err != nil && !isFirst:
+			return explainStream(fmt.Errorf("the output ends before version %d: %w", request.From, err))
+		case err != nil:
+			return explainStream(err)
+		case isFirst:
+			newest, list.Before = page.Version, map[string]any{"version": page.Version}
+		}
+		var events []printedEvent
+		rows := &command.Table{}
+		for _, event := range page.Events {
+			if event.Version <= newest {
+				events = append(events, printEvent(event))
+				eventRow(rows, event)
+			}
+		}
+		if err := list.Add(events, rows); err != nil || c.limit > 0 && list.Count() >= c.limit {
+			return err
+		}
+		request = page.Next
+	}
+	return nil
 }

@@ -97,6 +97,9 @@ func explainStream(err error) error {
 	return err
 }
 
+// eventHeader returns the columns of eventRow.
+func eventHeader() []string { return []string{"VERSION", "TIME", "TYPE", "DATA"} }
+
 // eventRow adds an event to a table.
 func eventRow(t *command.Table, event client.Event) {
 	at := ""
