@@ -26,6 +26,13 @@ func IsUnknownTopic(err error) bool {
 	return errors.As(err, &refused) && refused.Kind == unknownTopic || errors.Is(err, kerr.UnknownTopicOrPartition)
 }
 
+// IsReusedID reports whether err says that an append gave the source and id of a stored event to one with another
+// type or data. Nothing was appended. With an outdated expected version, such an append gets a *ConflictError instead.
+func IsReusedID(err error) bool {
+	rejection, ok := errors.AsType[*StatusError](err)
+	return ok && rejection.Kind == "reused-id"
+}
+
 // A ConflictError says that a stream was not at the expected version. Nothing was appended.
 type ConflictError struct {
 	Topic    string

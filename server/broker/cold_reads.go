@@ -173,9 +173,9 @@ var errNoMemory = errors.New("the fetch has no more memory")
 func (s *shard) streamsConfig(wait time.Duration) *streams.Config {
 	return &streams.Config{
 		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, HasGaps: s.hasGaps,
-		StreamStart: func(partition record.Partition, key []byte) (int64, error) {
+		ErasedBelow: func(partition record.Partition, key []byte) (int64, error) {
 			start, err := s.broker.partitions.get(partition, s).streamStart(key)
-			return start.Start, err
+			return start.Erased, err
 		},
 		ReadBatch: func(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
 			return s.broker.partitions.get(partition, s).visitBatchAt(patience.For(context.Background(), wait), span{from: offset}, visit)

@@ -22,6 +22,15 @@ const conversionEntryBytes = 256 << 10
 // errConverting is retriable for every client, and says that nothing was stored.
 var errConverting = fmt.Errorf("the partition's records are being indexed, because its topic has become an event store: %w", apierr.ErrLeaderNotAvailable)
 
+// IsUnused reports whether no partition of an ordinary topic has ever had a record, as their leaders see it.
+func (b *Broker) IsUnused(ctx context.Context, name string) (bool, error) {
+	topic := b.View().TopicByName(name)
+	if topic == nil {
+		return false, apierr.ErrUnknownTopicOrPartition
+	}
+	return b.converter.IsUnused(ctx, topic)
+}
+
 func (b *Broker) converterConfig() conversion.Config {
 	return conversion.Config{
 		Node: b.config.Node, Transport: b.config.Replication, Index: b.config.Index, View: b.View, Records: b.decompressor.records,

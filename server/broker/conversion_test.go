@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/conversion"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
@@ -96,7 +97,8 @@ func TestConvertedTopicKeepsItsStreams(t *testing.T) {
 		}
 		c.writeOrders(want, 60, 65, 0)
 		c.checkOrders("converted", want)
-		if result, err := follower.append("order-0", ExpectNone, "0"); err != nil || !result.Duplicate {
+		retry := eventstore.AppendRequest{Topic: "es", Key: []byte("order-0"), Expected: ExpectNone, Events: []eventstore.Event{{ID: "0", Value: []byte(want["order-0"][0])}}}
+		if result, err := follower.Streams().Append(t.Context(), &retry); err != nil || !result.Duplicate {
 			t.Errorf("repeating an event from before the conversion gave %+v, %v", result, err)
 		}
 

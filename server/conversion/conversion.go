@@ -16,6 +16,7 @@ package conversion
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -39,6 +40,7 @@ type operation int64
 const (
 	checkRecords  operation = 0
 	startIndexing operation = 1
+	checkUnused   operation = 2
 )
 
 // A Shard is this node's replica of a data shard. Its first methods are those of cleaner.Shard.
@@ -116,6 +118,15 @@ func (c *Converter) Check(ctx context.Context, topic *meta.Topic) (meta.Conversi
 	return meta.ConversionCheck{Topic: topic.ID, Partitions: len(topic.Partitions), Obstacle: obstacle}, err
 }
 
+// IsUnused asks the leaders whether a topic has never had a record. One of an earlier release does not tell, which counts as no.
+func (c *Converter) IsUnused(ctx context.Context, topic *meta.Topic) (bool, error) {
+	obstacle, err := c.callLeaders(ctx, topic, checkUnused)
+	if errors.Is(err, apierr.ErrInvalidRequest) {
+		return false, nil
+	}
+	return obstacle == "" && err == nil, err
+}
+
 // Start asks the leaders of a converted topic to index their partitions, and does not wait for that.
 func (c *Converter) Start(ctx context.Context, topic *meta.Topic) error {
 	_, err := c.callLeaders(ctx, topic, startIndexing)
@@ -175,7 +186,7 @@ func (c *Converter) callLeader(ctx context.Context, info meta.PartitionInfo, op 
 
 func (c *Converter) handle(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
 	id, op, timeout := record.Partition(r.Int()), operation(r.Int()), r.Timeout()
-	if r.Invalid || op != checkRecords && op != startIndexing {
+	if r.Invalid || op < checkRecords || op > checkUnused {
 		return fmt.Errorf("malformed conversion request: %w", apierr.ErrInvalidRequest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -192,6 +203,12 @@ func (c *Converter) serve(ctx context.Context, id record.Partition, op operation
 		return "", err
 	case op == checkRecords:
 		return c.check(ctx, p)
+	case op == checkUnused:
+		_, end, err := p.shard.Offsets(id)
+		if end > 0 {
+			obstacle = "it has had records"
+		}
+		return obstacle, err
 	case !p.topic.IsConverted(): // This node's metadata is behind the caller's.
 		return "", apierr.ErrLeaderNotAvailable
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/internal/patience"
@@ -44,6 +45,8 @@ type AppendRequest struct {
 	Key      []byte
 	Expected streams.Expected
 	Events   []Event
+	// WholeStream looks for the events' ids in the whole stream, which takes longer.
+	WholeStream bool
 }
 
 // An AppendResult says where the events are stored.
@@ -56,7 +59,8 @@ type AppendResult struct {
 }
 
 // Append appends events to a stream. If the stream does not have the expected version, the error is
-// a *streams.ConflictError. After apierr.ErrTimedOut, a retry with the same event ids is safe.
+// a *streams.ConflictError, and if another event has one of the ids, a *streams.ReusedIDError.
+// After apierr.ErrTimedOut, a retry with the same event ids is safe.
 func (s *Store) Append(ctx context.Context, request *AppendRequest) (AppendResult, error) {
 	if err := cmp.Or(validateEvents(request.Events), validateStream(request.Key, request.Expected)); err != nil {
 		return AppendResult{}, err
@@ -70,21 +74,36 @@ func (s *Store) Append(ctx context.Context, request *AppendRequest) (AppendResul
 		return AppendResult{}, err
 	}
 	defer f.Release()
-	return s.appendOnLeader(ctx, p, f, request.Expected, hasIDs(request.Events))
+	var result AppendResult
+	// After a lost connection, the leader recognizes the events only if they all have ids.
+	err = rpc.CallLeader(ctx, p, hasIDs(request.Events), func(node int32) (err error) {
+		if !request.WholeStream {
+			result, err = s.appendOnNode(ctx, node, p, f, request.Key, request.Expected)
+			return err
+		}
+		given := []streams.Expectation{{Key: request.Key, Version: request.Expected}}
+		return s.withWholeStreams(ctx, p, f.Bytes(), given, func(expected []streams.Expectation) (err error) {
+			result, err = s.appendOnNode(ctx, node, p, f, request.Key, expected[len(expected)-1].Version)
+			return err
+		})
+	})
+	return result, err
 }
 
-// appendOnLeader appends a batch of one stream on the node that leads its partition. After a lost
-// connection it retries only if all events have ids, by which the leader recognizes them.
-func (s *Store) appendOnLeader(ctx context.Context, p Partition, f *frame.Frame, expected streams.Expected, hasIDs bool) (AppendResult, error) {
-	var result AppendResult
-	err := rpc.CallLeader(ctx, p, hasIDs, func(node int32) (err error) {
-		if node == s.config.Node {
-			result, err = s.appendLocal(ctx, p, f, expected)
-		} else {
-			result, err = s.forwardAppend(ctx, node, p, f.Bytes(), expected)
-		}
-		return err
-	})
+// appendOnNode appends a batch of one stream on the node that leads its partition.
+func (s *Store) appendOnNode(ctx context.Context, node int32, p Partition, f *frame.Frame, key []byte, expected streams.Expected) (AppendResult, error) {
+	if node == s.config.Node {
+		return s.appendLocal(ctx, p, f, expected)
+	}
+	result, err := s.forwardAppend(ctx, node, p, f.Bytes(), expected)
+	if err != nil || !result.Duplicate {
+		return result, err
+	}
+	written := []index.Stream{{Key: string(key), Version: result.LastVersion}}
+	err = s.confirmRetry(ctx, p, f.Bytes(), []streams.Expectation{{Key: key, Version: expected}}, result.FirstOffset, written)
+	if conflict, ok := errors.AsType[*streams.ConflictError](err); ok {
+		conflict.Key = nil // Only an atomic append names its stream.
+	}
 	return result, err
 }
 

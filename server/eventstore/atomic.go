@@ -41,6 +41,8 @@ type AtomicRequest struct {
 	FailIf *tags.Query
 	// After is a position, which is an event's offset plus one. With 0, all events count.
 	After record.Offset
+	// WholeStreams looks for the events' ids in the whole of their streams, which takes longer.
+	WholeStreams bool
 }
 
 // An AtomicResult says where the events of an atomic append are stored.
@@ -54,8 +56,8 @@ type AtomicResult struct {
 }
 
 // AppendAtomic appends events to several streams. It fails with a *streams.ConflictError or a
-// *tags.ConditionError if the writer has missed an event. After apierr.ErrTimedOut, it is safe to
-// repeat the request.
+// *tags.ConditionError if the writer has missed an event, and with a *streams.ReusedIDError if another
+// event has one of the ids. After apierr.ErrTimedOut, it is safe to repeat the request.
 func (s *Store) AppendAtomic(ctx context.Context, request *AtomicRequest) (result AtomicResult, err error) {
 	if err := request.validate(); err != nil {
 		return result, err
@@ -82,15 +84,31 @@ func (s *Store) AppendAtomic(ctx context.Context, request *AtomicRequest) (resul
 		return result, err
 	}
 	defer f.Release()
-	err = rpc.CallLeader(ctx, p, true, func(node int32) (err error) {
-		if node == s.config.Node {
-			result, err = s.appendAtomicLocal(ctx, p, f, request)
-		} else {
-			result, err = s.forwardAtomic(ctx, node, p, f.Bytes(), request)
+	err = rpc.CallLeader(ctx, p, true, func(node int32) error {
+		write := func(expected []streams.Expectation) (err error) {
+			attempt := *request
+			attempt.Expected = expected
+			result, err = s.appendAtomicOnNode(ctx, node, p, f, &attempt)
+			return err
 		}
-		return err
+		if request.WholeStreams {
+			return s.withWholeStreams(ctx, p, f.Bytes(), request.Expected, write)
+		}
+		return write(request.Expected)
 	})
 	result.TopicID = topic.ID
+	return result, err
+}
+
+// appendAtomicOnNode appends a request's events on the node that leads their partition.
+func (s *Store) appendAtomicOnNode(ctx context.Context, node int32, p Partition, f *frame.Frame, request *AtomicRequest) (AtomicResult, error) {
+	if node == s.config.Node {
+		return s.appendAtomicLocal(ctx, p, f, request)
+	}
+	result, err := s.forwardAtomic(ctx, node, p, f.Bytes(), request)
+	if err == nil && result.Duplicate {
+		err = s.confirmRetry(ctx, p, f.Bytes(), request.Expected, result.FirstOffset, result.Written)
+	}
 	return result, err
 }
 

@@ -192,7 +192,7 @@ func (p *fakePartition) Append(_ context.Context, f *frame.Frame, expected strea
 	defer rows.Close()
 	for i, id := range ids {
 		p.ids[id] = true
-		rows.PutVersion(1, index.StreamVersion{Partition: p.ID(), Key: key, Version: head + 1 + int64(i), Offset: p.next + record.Offset(i)})
+		rows.PutVersion(1, index.StreamVersion{Partition: p.ID(), Key: key, Version: head + 1 + int64(i), Offset: p.next + record.Offset(i), EventID: streams.HashID([]byte(id))})
 	}
 	return AppendResult{FirstVersion: head + 1, LastVersion: head + count, Partition: p.number, FirstOffset: p.store(f)}, rows.Commit()
 }

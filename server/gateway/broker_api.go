@@ -17,6 +17,7 @@ type brokerAPI struct {
 	awaitMetadata func(ctx context.Context)
 	append        func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error)
 	convert       func(ctx context.Context, topic string) error
+	isUnused      func(ctx context.Context, topic string) (bool, error)
 	read          func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error)
 	appliedTopic  func(name string) (subscription.Topic, error)
 	list          func(context.Context, *eventstore.ListRequest) (eventstore.StreamPage, error)
@@ -31,7 +32,7 @@ type brokerAPI struct {
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
-		convert: b.Metadata().ConvertTopic, appliedTopic: b.AppliedTopic,
+		convert: b.Metadata().ConvertTopic, isUnused: b.IsUnused, appliedTopic: b.AppliedTopic,
 		list: withQuorum(b, b.Streams().List), appendAtomic: withQuorum(b, b.Streams().AppendAtomic),
 		truncate: withQuorum(b, b.Streams().Truncate), end: withQuorum(b, b.Streams().End), erasure: b.ErasureStatus,
 		topicID: func(name string) record.TopicID {

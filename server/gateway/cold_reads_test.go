@@ -308,14 +308,19 @@ func TestColdRetriesAreRecognized(t *testing.T) {
 		c.StartAll()
 		ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Minute)
 		defer cancel()
+		retry := func(id int) client.Event {
+			event := rareEvent(id)
+			event.Data, event.Format = coldRecord("es", id).Value, client.FormatBinary
+			return event
+		}
 		var writers sync.WaitGroup
 		writers.Go(func() {
-			if got, err := c.client.Stream("es", "rare").Append(ctx, 1, rareEvent(4)); !got.Duplicate || got.FirstVersion != 2 {
+			if got, err := c.client.Stream("es", "rare").Append(ctx, 1, retry(4)); !got.Duplicate || got.FirstVersion != 2 {
 				c.t.Errorf("got %+v (%v), want a duplicate of version 2", got, err)
 			}
 		})
 		writers.Go(func() {
-			request := client.TopicAppend{Events: []client.TopicEvent{{Key: "rare", Event: rareEvent(6)}}}
+			request := client.TopicAppend{Events: []client.TopicEvent{{Key: "rare", Event: retry(6)}}}
 			if got, err := c.client.Append(ctx, "es", request); !got.Duplicate || got.FirstOffset != 6 {
 				c.t.Errorf("got %+v (%v), want a duplicate of offset 6", got, err)
 			}

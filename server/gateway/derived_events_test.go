@@ -120,7 +120,7 @@ func TestDerivedEventsWithOneIDAreStored(t *testing.T) {
 	}
 }
 
-func TestRetriesThatIgnoreTheData(t *testing.T) {
+func TestOnlyRetriesOfErasedEventsIgnoreTheData(t *testing.T) {
 	withProcessor(t, false, func(p *processor) {
 		ctx := p.t.Context()
 		for _, key := range []string{"erased", "truncated", "appended"} {
@@ -135,11 +135,12 @@ func TestRetriesThatIgnoreTheData(t *testing.T) {
 		for range 2 {
 			for _, key := range []string{"erased", "truncated"} {
 				p.check(p.send("es", key, "1", "2"))
-				p.expectEvents(key, 1) // This is the marker.
 			}
+			p.expectEvents("erased", 1) // This is the marker.
+			p.expectEvents("truncated", 2)
 			other := client.Event{ID: "input", Source: "/shop", Type: "other", Data: []byte("2")}
-			if got, err := p.client.Stream("es", "appended").Append(ctx, client.ExpectAny, other); !got.Duplicate || err != nil {
-				p.t.Errorf("got %+v (%v), want an append with a known id to be a retry", got, err)
+			if got, err := p.client.Stream("es", "appended").Append(ctx, client.ExpectAny, other); !client.IsReusedID(err) {
+				p.t.Errorf("got %+v (%v), want an append with a used id to be rejected", got, err)
 			}
 			p.StopAll()
 			p.StartAll()

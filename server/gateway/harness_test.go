@@ -79,8 +79,9 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 			read: func(ctx context.Context, request *eventstore.ReadRequest) (eventstore.Slice, error) {
 				return g.broker.read(ctx, request)
 			},
-			convert: func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
-			topicID: func(string) record.TopicID { return record.TopicID{0xab} },
+			isUnused: func(context.Context, string) (bool, error) { return true, nil },
+			convert:  func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
+			topicID:  func(string) record.TopicID { return record.TopicID{0xab} },
 		})
 		raw, err := g.pipes.Host("node").Listen("node:9644")
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/streams"
 )
 
 const streamVersionHeader = "Stream-Version"
@@ -63,10 +64,14 @@ func (s *Server) append(r *httpserver.Request) error {
 	err = conditions.attempt(func(expected broker.Expected) (err error) {
 		result, err = s.appendOrConvert(r, &eventstore.AppendRequest{
 			Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Expected: expected, Events: events,
+			WholeStream: prefersWholeStream(r),
 		})
 		return err
 	})
 	resume()
+	if reused, ok := errors.AsType[*streams.ReusedIDError](err); ok {
+		return reusedIDProblem(r.Variable("stream"), events[reused.Event].ID, reused.Version)
+	}
 	if err != nil {
 		return s.appendError(r, err, &conditions)
 	}
@@ -87,15 +92,24 @@ func (s *Server) append(r *httpserver.Request) error {
 	return nil
 }
 
-// appendOrConvert appends events, and converts an ordinary topic to an event store first. That
-// changes the topic for all its users, so it takes the permission to alter its configs.
+// prefersWholeStream reports whether an append asks for a search of its ids among all events of their streams.
+func prefersWholeStream(r *httpserver.Request) bool { return prefers(r, "whole-stream") }
+
+// appendOrConvert appends events, and converts an ordinary topic to an event store first if it has never had a
+// record. That changes the topic for all its users, so it takes the permission to alter its configs.
 func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 	result, err := s.broker.append(r.Context, request)
 	if !errors.Is(err, apierr.ErrNotEventStore) {
 		return result, err
 	}
 	if !s.allows(r, access.AlterConfigs, topicOf(r)) {
-		return result, fmt.Errorf("%w, and converting it needs the permission AlterConfigs", err)
+		return result, notEventStore(request.Topic, " and needs the permission AlterConfigs")
+	}
+	switch unused, err := s.broker.isUnused(r.Context, request.Topic); {
+	case err != nil: // No event was stored, so the client may simply try again.
+		return result, fmt.Errorf("%s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
+	case !unused:
+		return result, notEventStore(request.Topic, "")
 	}
 	err = s.broker.convert(r.Context, request.Topic)
 	if s.config.Access != nil {
@@ -112,12 +126,31 @@ func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.Appe
 	return s.broker.append(r.Context, request)
 }
 
+// notEventStore returns the error of an append that leaves its topic ordinary.
+func notEventStore(topic, also string) error {
+	return rejectedConversion{fmt.Sprintf("topic %q is an ordinary topic; check its name, or convert it with "+
+		"'stela topic alter %s -c eventstore.enable=true', which ends its retention and transactions for good%s", topic, topic, also)}
+}
+
 // A rejectedConversion is a apierr.ErrNotEventStore with the reason why the topic stays ordinary.
 type rejectedConversion struct{ message string }
 
 func (e rejectedConversion) Error() string { return e.message }
 
 func (rejectedConversion) Unwrap() error { return apierr.ErrNotEventStore }
+
+// reusedIDProblem is the response to an event with the id of another one. It has no member "actual", by which Go
+// clients recognize a version conflict.
+func reusedIDProblem(stream, id string, version int64) *problem {
+	p := newProblem(fasthttp.StatusConflict, "reused-id", "another event has this id",
+		"version %d of stream %q has the id %q and the same source, but another type or data; give the new event its own id", version, truncate(stream), truncate(id))
+	p.Members = []httpserver.Member{
+		{Name: "stream", Value: httpserver.AppendString(nil, stream)},
+		{Name: "id", Value: httpserver.AppendString(nil, id)},
+		{Name: "version", Value: strconv.AppendInt(nil, version, 10)},
+	}
+	return p
+}
 
 // appendError returns the response to an append that failed. For a conflict, it has the current version and
 // the events that the client has not seen, which saves the client a read. After If-Match or

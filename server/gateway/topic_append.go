@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
@@ -34,7 +35,7 @@ func (s *Server) appendAtomic(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	request.Topic = r.Variable("topic")
+	request.Topic, request.WholeStreams = r.Variable("topic"), prefersWholeStream(r)
 	if request.FailIf != nil { // The outcome of a condition tells which types and tags are stored.
 		if err := s.checkClient(r, access.Read, topicOf(r)); err != nil {
 			return err
@@ -50,6 +51,13 @@ func (s *Server) appendAtomic(r *httpserver.Request) error {
 		p := newProblem(fasthttp.StatusConflict, "condition-failed", "an event matches the append condition", "%v", failed)
 		p.Members = []httpserver.Member{{Name: "position", Value: strconv.AppendInt(nil, int64(failed.Offset)+1, 10)}}
 		return p
+	}
+	if reused, ok := errors.AsType[*streams.ReusedIDError](err); ok {
+		event := &request.Events[reused.Event]
+		return reusedIDProblem(string(event.Key), event.ID, reused.Version)
+	}
+	if errors.Is(err, apierr.ErrNotEventStore) {
+		return notEventStore(request.Topic, "")
 	}
 	if err != nil {
 		return s.appendError(r, err, &appendConditions{})

@@ -96,6 +96,8 @@ const (
 	TrackedObjects Feature = 10
 	// ErasedRecords allows erasures by position, for records without a key and for dead letters.
 	ErasedRecords Feature = 10
+	// ComparedRetries says that every leader compares the type and data of a repeated append, so a forwarding node need not.
+	ComparedRetries Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

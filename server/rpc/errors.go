@@ -104,6 +104,10 @@ func decodeError(response []byte) error {
 	case statusCondition:
 		return &tags.ConditionError{Offset: record.Offset(NewReader(response[1:]).Int())}
 	}
+	// A ReusedIDError has no code of its own, because nodes of 0.7 would report an unknown outcome, and clients would retry.
+	if reused, ok := streams.ParseReusedID(string(response[1:])); ok {
+		return reused
+	}
 	for _, known := range errorCodes {
 		if known.code == response[0] {
 			return &apierr.RemoteError{Text: string(response[1:]), Sentinel: known.err}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/internal/patience"
+	"github.com/stela-db/stela/server/streams"
 )
 
 const (
@@ -31,7 +32,7 @@ type Shard interface {
 
 // CallLeader runs call with the shard's leader, which may be this node. It retries until ctx ends
 // while the error says that the node does not lead. If the call is idempotent, it also retries after
-// a lost connection. Unless a later attempt succeeds or finds a version conflict, the error then says
+// a lost connection. Unless a later attempt succeeds or finds a conflict or a reused id, the error then says
 // that the outcome is unknown.
 //
 // A call that fails with apierr.ErrLoading must have had no effect, and is repeated while ctx has patience.
@@ -53,7 +54,7 @@ func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(nod
 			lost = err
 		case errors.Is(err, apierr.ErrLoading) && !patience.IsOver(ctx):
 			pause = LoadingBackoff(attempt)
-		case err == nil, errors.Is(err, apierr.ErrVersionConflict):
+		case err == nil, errors.Is(err, apierr.ErrVersionConflict), errors.As(err, new(*streams.ReusedIDError)):
 			return err // The leader would have recognized a stored attempt before it compared versions.
 		case !errors.Is(err, apierr.ErrNotLeader) && !errors.Is(err, apierr.ErrLeaderNotAvailable):
 			return apierr.KeepUnknown(lost, err)

@@ -66,7 +66,7 @@ func (sq *Sequencer) checkAtomic(p record.Partition, batch *Batch, proposal uint
 		if err != nil {
 			return 0, false, err
 		}
-		if conflict == nil && (differs || first != group.state.lastVersion+1) {
+		if (differs || first != group.state.lastVersion+1) && (conflict == nil || group.isStale() && !conflict.isStale()) {
 			conflict = group
 		}
 		batch.atomic.noteWritten(group, first)
@@ -76,13 +76,19 @@ func (sq *Sequencer) checkAtomic(p record.Partition, batch *Batch, proposal uint
 		// The check of the condition stopped there, so the batch must not be accepted.
 		original, conflict = c.Stored, cmp.Or(conflict, &batch.groups[0])
 	}
-	if conflict == nil {
-		return 0, false, nil
-	}
-	if original >= 0 {
+	if conflict != nil && original >= 0 {
 		if duplicate, err = sq.isStoredAt(p, batch, original); duplicate || err != nil {
 			return original, duplicate, err
 		}
+	}
+	if reused := sq.current.reused; reused != nil && (conflict == nil || !conflict.isStale()) {
+		if c := batch.atomic.Condition; c != nil && c.Failure != nil {
+			return 0, false, c.Failure
+		}
+		return 0, false, reused
+	}
+	if conflict == nil {
+		return 0, false, nil
 	}
 	return 0, false, &ConflictError{Key: bytes.Clone(conflict.key), Expected: conflict.expected, Actual: conflict.state.lastVersion}
 }

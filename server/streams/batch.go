@@ -170,9 +170,8 @@ func (b *Batch) ExpectOne(expected Expected) *apierr.Rejection {
 	return nil
 }
 
-// comparesContent reports whether a retry must have the type and the value of the stored event. The writer of an append
-// has chosen its ids, and may encrypt or format its data anew for each attempt.
-func (b *Batch) comparesContent() bool { return !b.appendOne && b.atomic == nil }
+// isAppend reports whether the batch comes from an append instead of a Kafka producer.
+func (b *Batch) isAppend() bool { return b.appendOne || b.atomic != nil }
 
 // Key returns the key of the batch's first stream.
 func (b *Batch) Key() []byte { return b.groups[0].key }

@@ -21,7 +21,7 @@ func TestResentEventsReadTheirBatchOnce(t *testing.T) {
 	reads := 0
 	q := NewSequencer(Config{
 		Completed:   new(atomic.Uint64),
-		StreamStart: func(record.Partition, []byte) (int64, error) { return 0, nil },
+		ErasedBelow: func(record.Partition, []byte) (int64, error) { return 0, nil },
 		Records:     func(b record.Batch) iter.Seq2[record.Record, error] { return new(record.Codecs).Records(b, len(b)) },
 		ReadBatch: func(_ record.Partition, _ record.Offset, read func(record.Batch) error) error {
 			reads++

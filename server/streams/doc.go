@@ -7,8 +7,9 @@
 //
 // Promise. An event with an id that is appended again at the version where it is, or while it is among the stream's newest 32
 // events, is recognized and not stored again: across leader changes, and when it comes in another batch. An event is
-// identified by its CloudEvents id and source together. A Kafka producer's record must also have the same type and value,
-// unless the stored event is truncated: stream processors give each of their outputs the id of its input.
+// identified by its CloudEvents id and source together. A retry must also have the same type and data, or only the same type
+// if the stored event is erased. An append that is no retry is rejected. A Kafka producer's record is stored instead,
+// because stream processors give each of their outputs the id of its input.
 //
 // The package decides only: it proposes nothing, and knows neither who leads nor who asks. Sequencer and Heads are for one
 // goroutine each. Errors wrap those of server/apierr.

@@ -1,7 +1,6 @@
 package streams
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -128,36 +127,6 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, batch *Batch, group *st
 		}
 	}
 	return 0, false, nil
-}
-
-// isSame compares a record with the event at a version of its stream. If that takes a cold record, it guesses and
-// makes Check fail in the end, so that one attempt starts all the downloads that a batch needs. A batch
-// without a second attempt has waited for them already, so the tier has failed, and the result is inDoubt.
-func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, version int64, r *batchRecord, inDoubt bool) (bool, error) {
-	if e.id != r.id && e.id != r.id.withSource(r.source) {
-		return false, nil
-	}
-	byContent := batch.comparesContent()
-	if byContent && e.digest != r.digest {
-		// A truncated event may be erased, and a retry must not bring its data back.
-		start, err := sq.config.StreamStart(p, batch.groups[r.group].key)
-		if err != nil {
-			return false, err
-		}
-		byContent = version >= start
-	}
-	if e.id != r.id && !byContent {
-		return true, nil
-	}
-	err := sq.readDigest(p, batch, e)
-	if batch.NoRetry && errors.Is(err, apierr.ErrStorage) {
-		return inDoubt, nil
-	}
-	if errors.Is(err, apierr.ErrLoading) {
-		sq.guessed = true
-		return true, nil
-	}
-	return err == nil && e.source == r.source && (!byContent || e.content == r.content), err
 }
 
 // versionOf returns one version of a stream, from memory or, for an old one, from the index.

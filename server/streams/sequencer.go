@@ -25,8 +25,8 @@ type Config struct {
 	ReadBatch func(partition record.Partition, offset record.Offset, read func(record.Batch) error) error
 	// HasGaps reports whether a partition has lost events before its newest ones, so that a stream may lack some versions.
 	HasGaps func(partition record.Partition) bool
-	// StreamStart returns the first version of a stream that is not truncated.
-	StreamStart func(partition record.Partition, key []byte) (int64, error)
+	// ErasedBelow returns the first version of a stream that is not erased or about to be.
+	ErasedBelow func(partition record.Partition, key []byte) (int64, error)
 }
 
 // A Sequencer decides about appends to the streams of a shard while this node leads it. It compares them with what is applied
@@ -36,8 +36,8 @@ type Sequencer struct {
 	streams *lru.Cache[streamKey, streamState]
 	digests *lru.Cache[digestPage, [pageDigests]digest]
 	tail    tags.Tail
-	body    []byte // of a command, reused
-	guessed bool   // during the present Check; see isSame
+	body    []byte     // of a command, reused
+	current comparison // zero outside Check
 }
 
 // NewSequencer returns a sequencer that knows only what is applied.
@@ -59,22 +59,24 @@ func (sq *Sequencer) Clear() {
 }
 
 // Check decides about all streams of a batch that is to be part of a proposal. A stream at another version than expected is a
-// *ConflictError. When the whole batch was stored before, duplicate is true and original the base offset that it had.
+// *ConflictError. Otherwise, an append that gives the id of a stored event to another one is a *ReusedIDError.
+// When the whole batch was stored before, duplicate is true and original the base offset that it had.
 //
 // After a success without duplicate, AppendVersions has to follow, or Unpin when the batch gets into no entry.
 //
 // An append to one stream is accepted or refused as a whole. A batch of a Kafka producer may hold events of many callers, some
 // of which were sent before in another batch: see RemoveStored.
 func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
-	sq.guessed = false
+	sq.current.sent = sent
 	if batch.atomic != nil {
 		original, duplicate, err = sq.checkAtomic(p, batch, proposal)
 	} else {
 		original, duplicate, err = sq.checkEach(p, sent, batch, proposal)
 	}
-	if sq.guessed {
+	if sq.current.guessed {
 		original, duplicate, err = 0, false, apierr.ErrLoading
 	}
+	sq.current = comparison{}
 	if batch.Duplicate = duplicate; err != nil || duplicate {
 		batch.Unpin()
 	}
@@ -107,6 +109,10 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		switch {
 		case batch.appendOne:
 			batch.FirstVersion, conflict, err = sq.checkAppend(p, batch, group)
+			isRetry := !conflict && batch.FirstVersion <= group.state.lastVersion
+			if err == nil && !isRetry && !group.isStale() && sq.current.reused != nil {
+				err = sq.current.reused
+			}
 		case batch.copied:
 			conflict, err = sq.checkCopied(p, batch, group)
 		default:
@@ -126,6 +132,14 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		}
 	}
 	return stored, nil
+}
+
+// isStale reports whether a pinned stream is not at its expected version.
+func (g *streamGroup) isStale() bool {
+	if g.expected >= ExpectNone {
+		return int64(g.expected) != g.state.lastVersion
+	}
+	return g.expected == ExpectExists && g.state.lastVersion < 0
 }
 
 // conflictError says why a group rejects its batch. The producer of a header may not know that it has sent one.

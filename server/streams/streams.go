@@ -88,3 +88,26 @@ func (e *ConflictError) Error() string {
 
 // Unwrap returns ErrVersionConflict.
 func (e *ConflictError) Unwrap() error { return apierr.ErrVersionConflict }
+
+// A ReusedIDError says that an event of an append has the source and id of a stored one, but another type or data. It
+// is no ErrVersionConflict, because deciding again would not help.
+type ReusedIDError struct {
+	Event   int   // its index in the append
+	Version int64 // of the stored event
+}
+
+// reusedIDFormat is also the form of a ReusedIDError between nodes, so it never changes.
+const reusedIDFormat = "event %d has the source and id of version %d of its stream, but another type or data; give it a new id"
+
+// Error names the stored version.
+func (e *ReusedIDError) Error() string { return fmt.Sprintf(reusedIDFormat, e.Event, e.Version) }
+
+// Unwrap returns ErrPolicyViolation, which nodes and clients of all releases take for a final rejection.
+func (e *ReusedIDError) Unwrap() error { return apierr.ErrPolicyViolation }
+
+// ParseReusedID returns the ReusedIDError that has this text, if there is one.
+func ParseReusedID(text string) (*ReusedIDError, bool) {
+	e := &ReusedIDError{}
+	_, err := fmt.Sscanf(text, reusedIDFormat, &e.Event, &e.Version)
+	return e, err == nil
+}

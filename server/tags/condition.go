@@ -29,6 +29,8 @@ type Condition struct {
 	Identity index.TagHash
 	// Stored is the offset at which Check has found an earlier attempt, or -1.
 	Stored record.Offset
+	// Failure is set if an event matches as well. It counts if the append turns out to differ from that attempt.
+	Failure *ConditionError
 
 	matcher       Matcher
 	matchesItself bool
@@ -62,8 +64,10 @@ func (c *Condition) Check(ctx context.Context, seek Seeker, end record.Offset) (
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 	}
-	if found != nil && c.Stored < 0 {
-		return &ConditionError{Offset: found[0]}
+	if found != nil {
+		if c.Failure = (&ConditionError{Offset: found[0]}); c.Stored < 0 {
+			return c.Failure
+		}
 	}
 	c.next = end
 	return nil

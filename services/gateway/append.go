@@ -41,7 +41,9 @@ func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, ke
 	appended, err := g.appendCommand(ctx, submitted.OrderID, client.ExpectNone, wire)
 	unknown = mayBeStored(err)
 	if _, ok := errors.AsType[*client.ConflictError](err); ok {
-		if wire.ID, err = g.matchIdempotentOrder(ctx, submitted); err == nil {
+		var first client.Event
+		if first, err = g.matchIdempotentOrder(ctx, submitted); err == nil {
+			wire.ID, wire.Data = first.ID, first.Data
 			appended, err = g.appendCommand(ctx, submitted.OrderID, client.ExpectNone, wire) // a duplicate: returns its position
 		}
 	}
@@ -102,21 +104,21 @@ func conflictProblem(order string) error {
 	return web.NewProblem(http.StatusUnprocessableEntity, "order %s already exists with other content", order)
 }
 
-// matchIdempotentOrder compares a request with the one that created the order, and returns the id of its event.
-func (g *Gateway) matchIdempotentOrder(ctx context.Context, submitted event.OrderSubmitted) (string, error) {
+// matchIdempotentOrder compares a request with the one that created the order, and returns its event.
+func (g *Gateway) matchIdempotentOrder(ctx context.Context, submitted event.OrderSubmitted) (client.Event, error) {
 	events, _, err := g.config.Client.Stream(event.OrderCommands, submitted.OrderID).Read(ctx, client.ReadRequest{Limit: 1})
 	if err != nil {
-		return "", err
+		return client.Event{}, err
 	}
 	if slices.ContainsFunc(events, isErasure) {
-		return "", api.ErasedProblem(submitted.OrderID)
+		return client.Event{}, api.ErasedProblem(submitted.OrderID)
 	}
 	var first event.OrderSubmitted
 	if len(events) == 0 || json.Unmarshal(events[0].Data, &first) != nil {
-		return "", conflictProblem(submitted.OrderID)
+		return client.Event{}, conflictProblem(submitted.OrderID)
 	}
 	if hash, err := requestHash(submitted, first.ShipTo); err != nil || hash != first.RequestHash {
-		return "", conflictProblem(submitted.OrderID)
+		return client.Event{}, conflictProblem(submitted.OrderID)
 	}
-	return events[0].ID, g.checkAddress(ctx, first.ShipTo, submitted)
+	return events[0], g.checkAddress(ctx, first.ShipTo, submitted)
 }

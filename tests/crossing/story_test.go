@@ -127,7 +127,7 @@ func (s *story) tell(change func(*story)) (ordinary, events []string) {
 }
 
 // eachHolder visits the holders concurrently. Two of them change the topic, and therefore come last: a
-// redrive may append copies, and an append converts an ordinary topic. The link comes first, because it
+// redrive may append copies, and the holder of a version appends an event. The link comes first, because it
 // accepts the loss of records that all groups have passed.
 func (s *story) eachHolder(visit func(context.Context, *topic, int) error) {
 	turns := map[string]int{"link": -1, "dead letters": 1, "version": 2}

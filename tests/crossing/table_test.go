@@ -37,7 +37,7 @@ func (o outcomes) and(more outcomes) outcomes {
 
 var (
 	removed = outcomes{
-		"group": "789", "transaction": "committed", "queue": "789, with losses counted", "cursor": "789", "version": "appended",
+		"group": "789", "transaction": "committed", "queue": "789, with losses counted", "cursor": "789",
 		"service": "exits, then 0123789 with a warning", "postgres": "exits, then exits", "export": "0123789 with --append",
 		"divided": "exits, then 0123789 with a warning", "link": "stops, then 789",
 	}
@@ -59,8 +59,7 @@ var (
 		"group": "789", "queue": "789", "dead letters": "0", "cursor": "status 410", "version": "conflict",
 		"service": "exits, then 01789", "divided": "exits, then 01789", "postgres": "exits, then 01789", "export": "01789",
 	}
-	// An ordinary topic has no entity tags, and a plain number does not identify its history.
-	rewoundOrdinary = rewound.and(outcomes{"transaction": "failed", "version": "appended", "link": "stops, then 01789"})
+	rewoundOrdinary = rewound.and(outcomes{"transaction": "failed", "version": "refused", "link": "stops, then 01789"})
 )
 
 // changes lists the outcomes that differ from those. A change checks by itself that the event store
@@ -74,12 +73,12 @@ var changes = []struct {
 	{"compaction", (*story).compact, compacted, nil},
 	{"trim", (*story).trim, removed, nil},
 	{"erasure", (*story).erase, nil, erased},
-	{"recreation", (*story).recreate, recreated.and(outcomes{"dead letters": "03", "transaction": "committed", "version": "appended", "link": "stops, then 789"}), recreated},
+	{"recreation", (*story).recreate, recreated.and(outcomes{"dead letters": "03", "transaction": "committed", "version": "refused", "link": "stops, then 789"}), recreated},
 	{"partitions", (*story).addPartition, nil, nil},
 	{"conversion", (*story).convert, outcomes{"version": "appended", "export": "refused", "link": "refused"}, nil},
 	{"tiering", (*story).tier, nil, nil},
 	{"gathering", (*story).gather, nil, nil},
-	{"promotion", (*story).promote, outcomes{"version": "appended"}, nil},
+	{"promotion", (*story).promote, nil, nil},
 	{"restore", (*story).restore, rewoundOrdinary, rewound},
 	{"loss", (*story).acceptLoss, rewoundOrdinary, rewound},
 	{"nodes", (*story).replaceNode, nil, nil},

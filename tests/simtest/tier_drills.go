@@ -267,7 +267,7 @@ func (d *drillRun) convert(ctx context.Context) error {
 	return d.run.work.withKafka(func(c *kgo.Client) error {
 		admin := kadm.NewClient(c)
 		_, err := admin.CreateTopic(ctx, 1, -1, map[string]*string{"segment.ms": new("1")}, convertedArchive)
-		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(archivedID(0))}, {Key: "ce_source", Value: []byte("/sim")}}
+		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(archivedID(0))}, {Key: "ce_source", Value: []byte("/sim")}, {Key: "ce_type", Value: []byte("archived")}}
 		err = errors.Join(err, c.ProduceSync(ctx, &kgo.Record{Topic: convertedArchive, Key: []byte(ledgerStream), Headers: headers}).FirstErr())
 		for _, config := range [][2]string{{"eventstore.enable", "true"}, {"remote.storage.enable", "true"}, {"local.retention.ms", "0"}} {
 			err = errors.Join(err, retry(ctx, func() error { return setConfig(ctx, admin, convertedArchive, config[0], config[1]) }))

@@ -206,8 +206,9 @@ class Nodes:
                 bad_handshakes += 1
             else:
                 may_be_stored |= not isinstance(error, UNSENT)
-            # The cluster looks for a repeat before it reports a conflict.
-            if isinstance(error, ConflictError) or is_final and not (write and may_be_stored):
+            # The cluster looks for a repeat before it reports a conflict or a reused id.
+            is_settled = isinstance(error, ConflictError) or isinstance(error, RejectedError) and error.kind == "reused-id"
+            if is_settled or is_final and not (write and may_be_stored):
                 raise error
             self._avoid(request)
             is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"

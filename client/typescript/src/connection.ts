@@ -3,7 +3,7 @@
 import { fetch, type Dispatcher, type Response } from 'undici';
 import { only } from './arguments.js';
 import { atMost, backoff, pause, RequestClock } from './clock.js';
-import { ConflictError, OutcomeUnknownError, RejectedError, rejection, UnavailableError } from './errors.js';
+import { ConflictError, isKind, OutcomeUnknownError, RejectedError, rejection, UnavailableError } from './errors.js';
 import { stringify } from './json.js';
 import type { ClientOptions } from './options.js';
 import { Pool } from './pool.js';
@@ -172,8 +172,8 @@ export class Connection {
         } else {
           mayBeStored ||= hasLeft;
         }
-        // The cluster looks for a repeat before it reports a conflict.
-        if (error instanceof ConflictError || (isFinal && !(write && mayBeStored))) throw error;
+        // The cluster looks for a repeat before it reports a conflict or a reused id.
+        if (error instanceof ConflictError || isKind(error, 'reused-id') || (isFinal && !(write && mayBeStored))) throw error;
         if (headers) this.avoid(node);
         if (!isFinal && badHandshakes < this.#nodes.length && !(mayBeStored && write === 'once') && this.#clock.now() + 2 * wait + 50 < deadline) {
           await pause(wait, signal);

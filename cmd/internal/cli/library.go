@@ -66,7 +66,11 @@ func (g *Globals) Library() (*client.Client, error) {
 }
 
 // StreamLibrary is like library, for commands that can do all their work over HTTP.
-func (g *Globals) StreamLibrary() (*client.Client, error) {
+func (g *Globals) StreamLibrary() (*client.Client, error) { return g.AppendLibrary(false) }
+
+// AppendLibrary is StreamLibrary for a command that appends. If the user has chosen the ids, the events may be in
+// their streams already, however long ago.
+func (g *Globals) AppendLibrary(chosenIDs bool) (*client.Client, error) {
 	config, err := g.LibraryConfig()
 	if err != nil {
 		return nil, err
@@ -74,6 +78,7 @@ func (g *Globals) StreamLibrary() (*client.Client, error) {
 	if g.HTTPNamed && !g.BrokersNamed { // The default broker may be in another cluster.
 		config.Brokers = nil
 	}
+	config.WholeStreams = chosenIDs
 	cl, err := client.New(config)
 	return cl, command.Usage(err)
 }

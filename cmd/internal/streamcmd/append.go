@@ -49,7 +49,7 @@ arrays are split into their elements.
 
 --expect makes the append conditional: the stream must be empty (none), have
 events (exists), or be at the given version. Repeating a command with the same
---id appends its events only once.`,
+--id appends its events only once, and fails if their type or data differ.`,
 		Example: `  stela stream append ledger acct-1 --expect none --type opened --data '{"owner":"ada"}'
   stela stream append ledger acct-1 --expect 0 --type deposited --data '{"amount":500}'`,
 		Args: cobra.ExactArgs(2),
@@ -76,7 +76,7 @@ func (c *streamAppend) run(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return err
 	}
-	cl, err := c.StreamLibrary()
+	cl, err := c.AppendLibrary(c.id != "")
 	if err != nil {
 		return err
 	}

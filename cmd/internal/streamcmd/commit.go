@@ -27,6 +27,8 @@ type streamCommit struct {
 	*cli.Globals
 	id      string
 	timeout time.Duration
+	// chosenIDs says that --id or the document gives an event its id.
+	chosenIDs bool
 }
 
 func newStreamCommit(g *cli.Globals) *cobra.Command {
@@ -73,7 +75,7 @@ func (c *streamCommit) run(ctx context.Context, topic string, files []string) er
 	if err != nil {
 		return command.WithHint(err, "nothing was appended; see 'stela stream commit --help'")
 	}
-	cl, err := c.StreamLibrary()
+	cl, err := c.AppendLibrary(c.chosenIDs)
 	if err != nil {
 		return err
 	}
@@ -147,6 +149,7 @@ func (c *streamCommit) addDefaults(document []byte) ([]byte, error) {
 		if json.Unmarshal(event, &members) != nil || members["type"] == nil {
 			return nil, fmt.Errorf(`event %d is not an object with a "type"`, i+1)
 		}
+		c.chosenIDs = c.chosenIDs || c.id != "" || members["id"] != nil
 		text := []byte{'{'}
 		for _, a := range [][2]string{
 			{"specversion", "1.0"}, {"id", fmt.Sprintf("%s-%d", id, i+1)}, {"source", "/cli"}, {"time", time.Now().UTC().Format(time.RFC3339Nano)},

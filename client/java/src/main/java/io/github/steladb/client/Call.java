@@ -44,13 +44,13 @@ final class Call {
                     return reply;
                 }
             } while (mayRetry() && !stop.await(wait, TimeUnit.NANOSECONDS));
-        } catch (ConflictException e) {
-            throw e; // The cluster looks for a repeat before it reports a conflict.
         } catch (InterruptedException e) {
             UnavailableException interrupted = Connection.interrupted(e);
             throw isUnknown() ? new OutcomeUnknownException("the thread was interrupted", e, request.events()) : interrupted;
         } catch (RuntimeException e) {
-            throw isUnknown() ? new OutcomeUnknownException(e.getMessage(), e, request.events()) : e;
+            // The cluster looks for a repeat before it reports a conflict or a reused id.
+            boolean isSettled = e instanceof ConflictException || e instanceof RejectedException rejected && rejected.kind().equals("reused-id");
+            throw isUnknown() && !isSettled ? new OutcomeUnknownException(e.getMessage(), e, request.events()) : e;
         }
         throw isUnknown() ? new OutcomeUnknownException(reason, cause, request.events()) : new UnavailableException(reason, cause);
     }
