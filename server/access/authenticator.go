@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -33,8 +32,6 @@ type Authenticator struct {
 
 	rules  func() *Rules // the present ones
 	secret []byte        // of this process
-
-	profiles atomic.Pointer[profiles]
 
 	hashing chan struct{} // has room for the passwords that may be hashed at a time
 

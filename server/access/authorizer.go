@@ -63,7 +63,7 @@ func (a *Authorizer) isOpen(c *Client, rules *Rules, resource Resource) bool {
 		return false
 	}
 	for acls := range rules.about(resource) {
-		if len(acls) > 0 {
+		if acls.count > 0 {
 			return false
 		}
 	}

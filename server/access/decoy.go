@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"crypto/sha3"
 	"fmt"
-	"maps"
-	"slices"
 )
 
 // SCRAM sends a credential's salt and iteration count before the client has proved anything. An
@@ -47,24 +45,16 @@ func (r *Rules) profile(user string) (p profile, exists bool) {
 	return profile{shapeOf(first), shapeOf(second)}, true
 }
 
-// profiles caches the distinct profiles of one version of the rules.
-type profiles struct {
-	rules *Rules
-	all   []profile
-}
-
-func (a *Authenticator) profilesOf(rules *Rules) []profile {
-	if cached := a.profiles.Load(); cached != nil && cached.rules == rules {
-		return cached.all
+// countProfile adds to the number of users that have the same profile as one, if that user exists.
+func (r *Rules) countProfile(user string, change int) {
+	p, exists := r.profile(user)
+	switch count := r.profiles.get(p) + change; {
+	case !exists:
+	case count == 0:
+		r.profiles.remove(p)
+	default:
+		r.profiles.set(p, count)
 	}
-	distinct := map[profile]bool{}
-	for key := range rules.credentials {
-		p, _ := rules.profile(key.user)
-		distinct[p] = true
-	}
-	all := slices.Collect(maps.Keys(distinct))
-	a.profiles.Store(&profiles{rules, all})
-	return all
 }
 
 // credential returns a user's credential, or a decoy. It computes the decoy in both cases, so that
@@ -73,7 +63,7 @@ func (a *Authenticator) credential(m Mechanism, user string) *Credential {
 	rules := a.rules()
 	fallback := shape{iterations: DefaultIterations, saltBytes: defaultSaltBytes}
 	chosen, best := profile{fallback, fallback}, []byte(nil)
-	for _, p := range a.profilesOf(rules) {
+	for p := range rules.profiles.all {
 		// The highest hash wins, so a name keeps its profile when users of known profiles are added.
 		if rank := a.derive(rules, 8, "profile", fmt.Sprint(p), user); bytes.Compare(rank, best) > 0 {
 			chosen, best = p, rank
@@ -116,8 +106,8 @@ func (a *Authenticator) decoy(m Mechanism, salt []byte, iterations int) *Credent
 // derive returns n bytes that look random to clients and depend only on the labels. All nodes
 // derive the same bytes once the cluster has a user, just as they all send the same real salts.
 func (a *Authenticator) derive(rules *Rules, n int, labels ...string) []byte {
-	secret := rules.tokens.secret
-	if secret == nil {
+	secret := []byte(rules.tokens.secret)
+	if len(secret) == 0 {
 		secret = a.secret
 	}
 	return sha3.SumSHAKE256(fmt.Appendf(nil, "%x %q", secret, labels), n)

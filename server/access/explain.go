@@ -1,5 +1,10 @@
 package access
 
+import (
+	"slices"
+	"strings"
+)
+
 // An Explanation says whether a client may do something, and why.
 type Explanation struct {
 	Allowed bool
@@ -16,15 +21,18 @@ func (a *Authorizer) Explain(c *Client, o Operation, resource Resource) Explanat
 	e, denied := Explanation{Allowed: a.Allows(c, o, resource)}, false
 	var forHosts []ACL
 	for acls := range a.Rules().about(resource) {
-		for _, acl := range acls {
+		for _, acl := range acls.all {
 			switch {
 			case !acl.covers(o):
 			case acl.matches(c.Principal, c.Host):
-				e.ACLs, denied = append(e.ACLs, acl), denied || acl.Permission == Deny
+				e.ACLs, denied = append(e.ACLs, *acl), denied || acl.Permission == Deny
 			case c.Host == "" && acl.matches(c.Principal, acl.Host):
-				forHosts = append(forHosts, acl)
+				forHosts = append(forHosts, *acl)
 			}
 		}
+	}
+	for _, acls := range [][]ACL{e.ACLs, forHosts} {
+		slices.SortFunc(acls, func(a, b ACL) int { return strings.Compare(a.String(), b.String()) })
 	}
 	switch {
 	case e.Allowed && c.Principal == Anonymous && a.AllowAnonymous:

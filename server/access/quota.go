@@ -132,7 +132,7 @@ func (q *Quota) Check(limit float64) error {
 
 // Quotas are the quotas as of one moment. They never change; nil has none.
 type Quotas struct {
-	limits map[Quota]float64
+	limits table[Quota, float64]
 }
 
 // All yields the quotas sorted by entity and type.
@@ -141,12 +141,13 @@ func (q *Quotas) All() iter.Seq2[Quota, float64] {
 		if q == nil {
 			return
 		}
-		sorted := slices.SortedFunc(maps.Keys(q.limits), func(a, b Quota) int {
+		limits := maps.Collect(q.limits.all)
+		sorted := slices.SortedFunc(maps.Keys(limits), func(a, b Quota) int {
 			return cmp.Or(cmp.Compare(a.Entity.User, b.Entity.User), cmp.Compare(a.Entity.ClientID, b.Entity.ClientID),
 				cmp.Compare(a.Entity.IP, b.Entity.IP), cmp.Compare(a.Type, b.Type))
 		})
 		for _, quota := range sorted {
-			if !yield(quota, q.limits[quota]) {
+			if !yield(quota, limits[quota]) {
 				return
 			}
 		}
@@ -158,7 +159,7 @@ func (q *Quotas) Count() int {
 	if q == nil {
 		return 0
 	}
-	return len(q.limits)
+	return q.limits.count
 }
 
 // A Limit is the quota that applies to a client. All clients with the same User, ClientID and IP share it.
@@ -182,7 +183,7 @@ func (q *Quotas) ForClient(t QuotaType, user, clientID string) Limit {
 		{ClientID: c},
 		{ClientID: DefaultEntity},
 	} {
-		if value, ok := q.limits[Quota{entity, t}]; ok {
+		if value, ok := q.limits.lookup(Quota{entity, t}); ok {
 			limit := Limit{Type: t, Value: value}
 			if entity.User != "" {
 				limit.User = user
@@ -200,7 +201,7 @@ func (q *Quotas) ForClient(t QuotaType, user, clientID string) Limit {
 func (q *Quotas) ForIP(ip netip.Addr) Limit {
 	name := ip.Unmap().WithZone("").String()
 	for _, entity := range [...]QuotaEntity{{IP: NamedEntity(name)}, {IP: DefaultEntity}} {
-		if value, ok := q.limits[Quota{entity, ConnectionCreationRate}]; ok {
+		if value, ok := q.limits.lookup(Quota{entity, ConnectionCreationRate}); ok {
 			return Limit{Type: ConnectionCreationRate, Value: value, IP: name}
 		}
 	}

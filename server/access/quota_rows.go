@@ -2,7 +2,6 @@ package access
 
 import (
 	"encoding/binary"
-	"maps"
 	"math"
 
 	"github.com/stela-db/stela/server/rows"
@@ -29,28 +28,16 @@ func (r *Rules) applyQuota(key, value rows.Decoder, remove bool) error {
 		return err
 	}
 	if remove {
-		if r.quotas != nil {
-			if delete(r.quotas.limits, q); len(r.quotas.limits) == 0 {
-				r.quotas = nil
-			}
-		}
+		r.quotas.limits.remove(q)
 		return nil
 	}
 	bits := value.Bytes(8)
 	if err := value.Finish(); err != nil {
 		return err
 	}
-	if r.quotas == nil {
-		r.quotas = &Quotas{limits: map[Quota]float64{}}
+	limit := math.Float64frombits(binary.BigEndian.Uint64(bits))
+	if old, exists := r.quotas.limits.lookup(q); !exists || old != limit {
+		r.quotas.limits.set(q, limit)
 	}
-	r.quotas.limits[q] = math.Float64frombits(binary.BigEndian.Uint64(bits))
 	return nil
-}
-
-// clone returns quotas that may be changed.
-func (q *Quotas) clone() *Quotas {
-	if q == nil {
-		return nil
-	}
-	return &Quotas{limits: maps.Clone(q.limits)}
 }

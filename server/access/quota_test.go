@@ -123,7 +123,7 @@ func TestQuotaRowsComeBack(t *testing.T) {
 	var before, after []Quota
 	for q, limit := range rules.Quotas().All() {
 		before = append(before, q)
-		if got := loaded.Quotas().limits[q]; got != limit {
+		if got := loaded.Quotas().limits.get(q); got != limit {
 			t.Errorf("%+v: %g, wanted %g", q, got, limit)
 		}
 	}

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -51,24 +52,17 @@ func CredentialRow(mechanism Mechanism, user string, c *Credential) Row {
 
 // Apply returns the rules after some rows have changed. An error wraps record.ErrCorrupt.
 func (r *Rules) Apply(changed ...Row) (*Rules, error) {
-	next := r.clone()
+	next := *r
 	for _, row := range changed {
-		if err := next.apply(row); err != nil {
+		if err := next.Load(row); err != nil {
 			return nil, err
 		}
 	}
-	return next, nil
+	return &next, nil
 }
 
 // Load changes the rules themselves, which nobody else may have yet.
 func (r *Rules) Load(row Row) error {
-	if r.acls == nil {
-		*r = *r.clone()
-	}
-	return r.apply(row)
-}
-
-func (r *Rules) apply(row Row) error {
 	if len(row.Key) == 0 {
 		return fmt.Errorf("access row without a key: %w", record.ErrCorrupt)
 	}
@@ -80,11 +74,7 @@ func (r *Rules) apply(row Row) error {
 		if err := key.Finish(); err != nil {
 			return err
 		}
-		if row.Value == nil {
-			r.removeACL(a)
-		} else {
-			r.setACL(a)
-		}
+		r.setACL(&a, row.Value != nil)
 		return nil
 	case rowCredential:
 		id := credentialKey{mechanism: Mechanism(key.Byte()), user: string(key.Remaining())}
@@ -92,7 +82,7 @@ func (r *Rules) apply(row Row) error {
 			return err
 		}
 		if row.Value == nil {
-			delete(r.credentials, id)
+			r.setCredential(id, nil)
 			return nil
 		}
 		c := &Credential{Iterations: int(value.Number(1 << 30))}
@@ -102,7 +92,9 @@ func (r *Rules) apply(row Row) error {
 		if err := value.Finish(); err != nil {
 			return err
 		}
-		r.credentials[id] = c
+		if old := r.credentials.get(id); old == nil || !bytes.Equal(CredentialRow(id.mechanism, id.user, old).Value, row.Value) {
+			r.setCredential(id, c)
+		}
 		return nil
 	case rowQuota:
 		return r.applyQuota(key, value, row.Value == nil)
@@ -119,7 +111,7 @@ func (r *Rules) Rows(visit func(Row) error) error {
 	for a := range r.ACLs() {
 		all = append(all, ACLRow(a, false))
 	}
-	for key, c := range r.credentials {
+	for key, c := range r.credentials.all {
 		all = append(all, CredentialRow(key.mechanism, key.user, c))
 	}
 	for q, limit := range r.quotas.All() {
@@ -135,12 +127,9 @@ func (r *Rules) Rows(visit func(Row) error) error {
 	return nil
 }
 
-// Has reports whether the rules are already as some rows would make them.
+// Has reports whether the rules already have some ACLs, credentials or quotas. It relies on Load to leave
+// a table alone if such a row changes nothing.
 func (r *Rules) Has(wanted []Row) bool {
-	values := make(map[string][]byte, r.Count())
-	_ = r.Rows(func(row Row) error { // Only the visitor can fail.
-		values[string(row.Key)] = row.Value
-		return nil
-	})
-	return !slices.ContainsFunc(wanted, func(row Row) bool { return !slices.Equal(values[string(row.Key)], row.Value) })
+	next, err := r.Apply(wanted...)
+	return err == nil && *next == *r
 }

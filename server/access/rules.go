@@ -8,14 +8,23 @@ import (
 )
 
 // Rules are the users' credentials, the ACLs and the quotas as of one moment. They never change; the zero value has none.
+// A shallow copy shares all tables with the original, and can be changed without affecting it.
 type Rules struct {
-	credentials map[credentialKey]*Credential
-	acls        map[pattern][]ACL
-	prefixes    map[ResourceType][]int // lengths of the names of prefixed ACLs, ascending; those of removed ones may stay
+	credentials table[credentialKey, *Credential]
+	profiles    table[profile, int] // how many users have each
+
+	// Both indexes have every ACL, and no empty set.
+	byPattern   table[pattern, aclSet]
+	byPrincipal table[Principal, aclSet]
+	prefixes    table[ResourceType, []int] // lengths of the names of prefixed ACLs, ascending; those of removed ones may stay
 	aclCount    int
-	quotas      *Quotas // nil: none
-	tokens      tokenTable
+
+	quotas Quotas
+	tokens tokenTable
 }
+
+// An aclSet maps each of its ACLs to a copy that both indexes share.
+type aclSet = table[ACL, *ACL]
 
 // A pattern is what several ACLs have in common.
 type pattern struct {
@@ -29,14 +38,14 @@ func (a *ACL) pattern() pattern { return pattern{a.Resource, a.Pattern, a.Name} 
 // namesAuditLog reports whether the ACL is of the only kind that can allow access to the audit log.
 func (a *ACL) namesAuditLog() bool { return a.pattern() == pattern{Topic, Literal, AuditTopic} }
 
-func (r *Rules) hasACL(a *ACL) bool { return slices.Contains(r.acls[a.pattern()], *a) }
+func (r *Rules) hasACL(a *ACL) bool { return r.byPattern.get(a.pattern()).get(*a) != nil }
 
 // ACLs yields all ACLs, in no order.
 func (r *Rules) ACLs() iter.Seq[*ACL] {
 	return func(yield func(*ACL) bool) {
-		for _, acls := range r.acls {
-			for i := range acls {
-				if !yield(&acls[i]) {
+		for _, acls := range r.byPattern.all {
+			for _, a := range acls.all {
+				if !yield(a) {
 					return
 				}
 			}
@@ -44,21 +53,49 @@ func (r *Rules) ACLs() iter.Seq[*ACL] {
 	}
 }
 
+// Matching returns the ACLs that a filter selects, in no order. If the filter names a principal or one
+// pattern, it looks at no other ACLs.
+func (r *Rules) Matching(f *ACLFilter) (selected []*ACL) {
+	var sets []aclSet
+	if f.Principal != nil {
+		sets = append(sets, r.byPrincipal.get(Principal(*f.Principal)))
+	}
+	if f.Name != nil && f.Resource != AnyResource && (f.Pattern == Literal || f.Pattern == Prefixed) {
+		sets = append(sets, r.byPattern.get(pattern{f.Resource, f.Pattern, *f.Name}))
+	}
+	candidates := r.ACLs()
+	if len(sets) > 0 {
+		smallest := slices.MinFunc(sets, func(a, b aclSet) int { return a.count - b.count })
+		candidates = func(yield func(*ACL) bool) { smallest.all(func(_ ACL, a *ACL) bool { return yield(a) }) }
+	}
+	for a := range candidates {
+		if f.Matches(a) {
+			selected = append(selected, a)
+		}
+	}
+	return selected
+}
+
 // Count returns how many ACLs, credentials and quotas there are.
-func (r *Rules) Count() int { return r.aclCount + len(r.credentials) + r.quotas.Count() }
+func (r *Rules) Count() int { return r.aclCount + r.credentials.count + r.quotas.Count() }
 
 // Quotas returns the quotas, or nil when there are none.
-func (r *Rules) Quotas() *Quotas { return r.quotas }
+func (r *Rules) Quotas() *Quotas {
+	if r.quotas.Count() == 0 {
+		return nil
+	}
+	return &r.quotas
+}
 
 // Credential returns a user's credential for a mechanism, or nil.
 func (r *Rules) Credential(mechanism Mechanism, user string) *Credential {
-	return r.credentials[credentialKey{mechanism, user}]
+	return r.credentials.get(credentialKey{mechanism, user})
 }
 
 // Users yields the users that have credentials, with their mechanisms, sorted.
 func (r *Rules) Users() iter.Seq2[string, []Mechanism] {
 	users := map[string][]Mechanism{}
-	for key := range r.credentials {
+	for key := range r.credentials.all {
 		users[key.user] = append(users[key.user], key.mechanism)
 	}
 	return func(yield func(string, []Mechanism) bool) {
@@ -75,8 +112,8 @@ func (r *Rules) Users() iter.Seq2[string, []Mechanism] {
 func (r *Rules) allows(p Principal, host string, o Operation, resource Resource) bool {
 	allowed := false
 	for acls := range r.about(resource) {
-		for i := range acls {
-			if a := &acls[i]; a.covers(o) && a.matches(p, host) {
+		for _, a := range acls.all {
+			if a.covers(o) && a.matches(p, host) {
 				if a.Permission == Deny {
 					return false
 				}
@@ -89,8 +126,8 @@ func (r *Rules) allows(p Principal, host string, o Operation, resource Resource)
 
 func (r *Rules) denies(p Principal, host string, o Operation, resource Resource) bool {
 	for acls := range r.about(resource) {
-		for i := range acls {
-			if a := &acls[i]; a.Permission == Deny && a.covers(o) && a.matches(p, host) {
+		for _, a := range acls.all {
+			if a.Permission == Deny && a.covers(o) && a.matches(p, host) {
 				return true
 			}
 		}
@@ -99,13 +136,13 @@ func (r *Rules) denies(p Principal, host string, o Operation, resource Resource)
 }
 
 // about yields the ACLs whose patterns match a resource.
-func (r *Rules) about(resource Resource) iter.Seq[[]ACL] {
-	return func(yield func([]ACL) bool) {
-		if !yield(r.acls[pattern{resource.Type, Literal, resource.Name}]) || !yield(r.acls[pattern{resource.Type, Literal, "*"}]) {
+func (r *Rules) about(resource Resource) iter.Seq[aclSet] {
+	return func(yield func(aclSet) bool) {
+		if !yield(r.byPattern.get(pattern{resource.Type, Literal, resource.Name})) || !yield(r.byPattern.get(pattern{resource.Type, Literal, "*"})) {
 			return
 		}
-		for _, length := range r.prefixes[resource.Type] {
-			if length > len(resource.Name) || !yield(r.acls[pattern{resource.Type, Prefixed, resource.Name[:length]}]) {
+		for _, length := range r.prefixes.get(resource.Type) {
+			if length > len(resource.Name) || !yield(r.byPattern.get(pattern{resource.Type, Prefixed, resource.Name[:length]})) {
 				return
 			}
 		}
@@ -145,40 +182,48 @@ func (a *ACL) includes(other *ACL) bool {
 	}
 }
 
-// clone returns rules that may be changed. The ACLs of a pattern are copied when they change.
-func (r *Rules) clone() *Rules {
-	next := &Rules{credentials: map[credentialKey]*Credential{}, acls: map[pattern][]ACL{}, prefixes: map[ResourceType][]int{}, aclCount: r.aclCount, tokens: r.tokens.clone(), quotas: r.quotas.clone()}
-	maps.Copy(next.credentials, r.credentials)
-	maps.Copy(next.acls, r.acls)
-	for t, lengths := range r.prefixes {
-		next.prefixes[t] = slices.Clone(lengths)
-	}
-	return next
-}
-
-func (r *Rules) setACL(a ACL) {
-	key := a.pattern()
-	if slices.Contains(r.acls[key], a) {
+// setACL adds an ACL or removes it.
+func (r *Rules) setACL(a *ACL, present bool) {
+	if r.hasACL(a) == present {
 		return
 	}
-	r.acls[key] = append(slices.Clip(r.acls[key]), a)
+	indexACL(&r.byPattern, a.pattern(), a, present)
+	indexACL(&r.byPrincipal, a.Principal, a, present)
+	if !present {
+		r.aclCount--
+		return
+	}
 	r.aclCount++
-	if a.Pattern == Prefixed {
-		lengths := r.prefixes[a.Resource]
-		if i, found := slices.BinarySearch(lengths, len(a.Name)); !found {
-			r.prefixes[a.Resource] = slices.Insert(lengths, i, len(a.Name))
-		}
+	lengths := r.prefixes.get(a.Resource)
+	if i, found := slices.BinarySearch(lengths, len(a.Name)); a.Pattern == Prefixed && !found {
+		r.prefixes.set(a.Resource, slices.Insert(slices.Clone(lengths), i, len(a.Name)))
 	}
 }
 
-func (r *Rules) removeACL(a ACL) {
-	key := a.pattern()
-	i := slices.Index(r.acls[key], a)
-	if i < 0 {
+func indexACL[K comparable](index *table[K, aclSet], key K, a *ACL, present bool) {
+	acls := index.get(key)
+	if present {
+		acls.set(*a, a)
+	} else {
+		acls.remove(*a)
+	}
+	if acls.count == 0 {
+		index.remove(key)
+	} else {
+		index.set(key, acls)
+	}
+}
+
+// setCredential replaces a credential, or removes it if c is nil.
+func (r *Rules) setCredential(key credentialKey, c *Credential) {
+	if c == nil && r.credentials.get(key) == nil {
 		return
 	}
-	r.aclCount--
-	if r.acls[key] = slices.Delete(slices.Clone(r.acls[key]), i, i+1); len(r.acls[key]) == 0 {
-		delete(r.acls, key)
+	r.countProfile(key.user, -1)
+	if c == nil {
+		r.credentials.remove(key)
+	} else {
+		r.credentials.set(key, c)
 	}
+	r.countProfile(key.user, +1)
 }

@@ -97,17 +97,9 @@ func decodeToken(id string, d *rows.Decoder) *Token {
 
 // A tokenTable holds delegation tokens, and the secret from which theirs are made. It may be loaded in any order.
 type tokenTable struct {
-	secret   []byte
-	tokens   map[string]*Token // without Expires
-	expiries map[string]time.Time
-}
-
-func (t *tokenTable) clone() tokenTable {
-	next := tokenTable{t.secret, maps.Clone(t.tokens), maps.Clone(t.expiries)}
-	if next.tokens == nil {
-		next.tokens, next.expiries = map[string]*Token{}, map[string]time.Time{}
-	}
-	return next
+	secret   string                // empty until the cluster has a user or a token
+	tokens   table[string, *Token] // without Expires
+	expiries table[string, time.Time]
 }
 
 // apply changes a row of a kind that has to do with tokens.
@@ -115,31 +107,31 @@ func (t *tokenTable) apply(row Row, value *rows.Decoder) error {
 	id := string(row.Key[1:])
 	switch {
 	case row.Key[0] == rowTokenSecret:
-		t.secret = slices.Clone(row.Value)
+		t.secret = string(row.Value)
 		return nil
 	case row.Key[0] == rowToken && row.Value == nil:
-		delete(t.tokens, id)
+		t.tokens.remove(id)
 		return nil
 	case row.Value == nil:
-		delete(t.expiries, id)
+		t.expiries.remove(id)
 		return nil
 	case row.Key[0] == rowToken:
-		t.tokens[id] = decodeToken(id, value)
+		t.tokens.set(id, decodeToken(id, value))
 	default:
-		t.expiries[id] = time.UnixMilli(value.Int())
+		t.expiries.set(id, time.UnixMilli(value.Int()))
 	}
 	return value.Finish()
 }
 
 func (t *tokenTable) rows() []Row {
 	var all []Row
-	if t.secret != nil {
-		all = append(all, Row{[]byte{rowTokenSecret}, t.secret})
+	if t.secret != "" {
+		all = append(all, Row{[]byte{rowTokenSecret}, []byte(t.secret)})
 	}
-	for _, token := range t.tokens {
+	for _, token := range t.tokens.all {
 		all = append(all, token.CreateRows()[0])
 	}
-	for id, expires := range t.expiries {
+	for id, expires := range t.expiries.all {
 		all = append(all, (&Token{ID: id}).ExpiryRow(expires))
 	}
 	return all
@@ -147,19 +139,19 @@ func (t *tokenTable) rows() []Row {
 
 // Token returns a delegation token, or nil.
 func (r *Rules) Token(id string) *Token {
-	known := r.tokens.tokens[id]
+	known := r.tokens.tokens.get(id)
 	if known == nil {
 		return nil
 	}
 	t := *known
-	t.Expires = r.tokens.expiries[id]
+	t.Expires = r.tokens.expiries.get(id)
 	return &t
 }
 
 // Tokens yields all delegation tokens, also those that have expired, sorted by id.
 func (r *Rules) Tokens() iter.Seq[*Token] {
 	return func(yield func(*Token) bool) {
-		for _, id := range slices.Sorted(maps.Keys(r.tokens.tokens)) {
+		for _, id := range slices.Sorted(maps.Keys(maps.Collect(r.tokens.tokens.all))) {
 			if !yield(r.Token(id)) {
 				return
 			}
@@ -168,11 +160,11 @@ func (r *Rules) Tokens() iter.Seq[*Token] {
 }
 
 // TokenSecret returns the secret of a token, which Kafka calls its HMAC.
-func (r *Rules) TokenSecret(id string) []byte { return keyed(SHA512, r.tokens.secret, id) }
+func (r *Rules) TokenSecret(id string) []byte { return keyed(SHA512, []byte(r.tokens.secret), id) }
 
 // TokenOf returns the token with a secret, or nil.
 func (r *Rules) TokenOf(secret []byte) *Token {
-	for id := range r.tokens.tokens {
+	for id := range r.tokens.tokens.all {
 		if hmac.Equal(r.TokenSecret(id), secret) {
 			return r.Token(id)
 		}
@@ -202,7 +194,7 @@ func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 		case rowCredential:
 			needsSecret = true // for the salts of unknown users
 		case rowTokenExpiry:
-			if r.tokens.tokens[id] == nil && !created[id] {
+			if r.tokens.tokens.get(id) == nil && !created[id] {
 				return nil, fmt.Errorf("there is no delegation token %s: %w", id, ErrInvalid)
 			}
 		case rowTokenSecret:
@@ -210,7 +202,7 @@ func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 		}
 	}
 	changed = append(slices.Clip(changed), r.orphanedTokens(changed)...)
-	if !needsSecret || r.tokens.secret != nil {
+	if !needsSecret || r.tokens.secret != "" {
 		return changed, nil
 	}
 	secret := make([]byte, 64)
@@ -225,12 +217,14 @@ func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 // secret.
 func (r *Rules) orphanedTokens(changed []Row) []Row {
 	kept := map[credentialKey]bool{} // whether each changed credential exists afterwards
+	removes := false
 	for _, row := range changed {
 		if len(row.Key) > 2 && row.Key[0] == rowCredential {
 			kept[credentialKey{Mechanism(row.Key[1]), string(row.Key[2:])}] = row.Value != nil
+			removes = removes || row.Value == nil
 		}
 	}
-	if len(kept) == 0 {
+	if !removes {
 		return nil
 	}
 	isDeleted := func(p Principal) bool {
@@ -243,7 +237,7 @@ func (r *Rules) orphanedTokens(changed []Row) []Row {
 		return had && !has
 	}
 	var removed []Row
-	for t := range r.Tokens() {
+	for _, t := range r.tokens.tokens.all {
 		if isDeleted(t.Owner) || isDeleted(t.Requester) {
 			removed = append(removed, t.RemoveRows()...)
 		}
@@ -253,13 +247,13 @@ func (r *Rules) orphanedTokens(changed []Row) []Row {
 
 func (r *Rules) checkRoom(requester Principal) error {
 	count := 0
-	for _, t := range r.tokens.tokens {
+	for _, t := range r.tokens.tokens.all {
 		if t.Requester == requester {
 			count++
 		}
 	}
-	if count >= maxUserTokens || len(r.tokens.tokens) >= maxTokens {
-		return fmt.Errorf("%s has %d, and the cluster %d: expire some: %w", requester, count, len(r.tokens.tokens), ErrTooManyTokens)
+	if count >= maxUserTokens || r.tokens.tokens.count >= maxTokens {
+		return fmt.Errorf("%s has %d, and the cluster %d: expire some: %w", requester, count, r.tokens.tokens.count, ErrTooManyTokens)
 	}
 	return nil
 }

@@ -30,10 +30,7 @@ func describeACLs(r *request, in *kmsg.DescribeACLsRequest) kmsg.Response {
 		name    string
 	}
 	places := map[key]int{}
-	for a := range r.broker().View().Access().ACLs() {
-		if !filter.Matches(a) {
-			continue
-		}
+	for _, a := range r.broker().View().Access().Matching(&filter) {
 		if !r.reserveResponse(len(a.Name) + len(a.Principal) + len(a.Host)) {
 			return nil
 		}
@@ -131,10 +128,7 @@ func deleteACLs(r *request, in *kmsg.DeleteACLsRequest) kmsg.Response {
 			out.Results = append(out.Results, result)
 			continue
 		}
-		for a := range r.broker().View().Access().ACLs() {
-			if !filter.Matches(a) {
-				continue
-			}
+		for _, a := range r.broker().View().Access().Matching(&filter) {
 			if !r.reserveResponse(len(a.Name) + len(a.Principal) + len(a.Host)) {
 				return nil
 			}
