@@ -156,6 +156,7 @@ applies to all instances of the service and to rebuilds.`,
 	flags.Int32Var(&partition, "partition", 0, "drop the events in this partition `number`")
 	flags.Int64Var(&offset, "offset", 0, "drop the event at this `offset`")
 	flags.BoolVar(&choice.All, "all", false, "drop all parked events of the service")
+	command.MarkConfirmations(cmd, "all")
 	return cmd
 }
 

@@ -77,6 +77,7 @@ later use the one that is already running.
 	flags.BoolVar(&u.provider, "new-payment-provider", false, "start a new payment provider even though the registered one is not responding; its last charges may be repeated")
 	flags.StringVar(&u.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&u.logForm, "log-format", "text", "text or json")
+	command.MarkConfirmations(cmd, "new-payment-provider")
 	return cmd
 }
 

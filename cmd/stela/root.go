@@ -39,11 +39,12 @@ event store: you can read all events of a key, and append only if the stream is
 at the version that you expect. A cluster of three nodes survives the loss of
 any one without losing an acknowledged event.
 
-Every flag can also be set in the environment or in the YAML file given by
+Most flags can also be set in the environment or in the YAML file given by
 --config. For example, --data-shards is STELA_DATA_SHARDS in the environment and
 data-shards in the file. The command line overrides the environment, and the
-environment overrides the file. 'stela context' saves the addresses and
-credentials of a cluster under a name.`,
+environment overrides the file. Flags that confirm a loss, such as --yes, count
+only on the command line. 'stela context' saves the addresses and credentials of
+a cluster under a name.`,
 		Example: `  stela demo                      a cluster, order services, a crash, a rebuild
   stela serve                     one node on 127.0.0.1:9092
   stela topic create orders -p 6
@@ -101,20 +102,14 @@ credentials of a cluster under a name.`,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host", "produce --key")
 	// A position or a topic that is meant for reading must not change a queue.
-	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic", "queue reset --to")
-	command.KeepOnCommandLine(root, "topic restore --from", "topic restore --at", "topic restore --as", "topic restore --append", "topic restore --partitions")
-	command.KeepOnCommandLine(root, "topic import --append", "topic import --partial", "topic import --partitions", "topic export --no-wait")
+	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic")
+	command.KeepOnCommandLine(root, "topic restore --from", "topic restore --at", "topic restore --as", "topic restore --partitions")
+	command.KeepOnCommandLine(root, "topic import --partitions", "topic export --no-wait")
 	command.KeepOnCommandLine(root, "restore --from", "restore --at", "backup verify --at", "tier verify --repair-from")
 	command.KeepOnCommandLine(root, "cluster config get --node", "cluster config set --node", "cluster config unset --node")
-	// What is deleted or saved for good must be visible in the command.
-	command.KeepOnCommandLine(root, "topic trim --before", "topic trim --partition", "topic trim --yes", "context add --save-password", "context set --save-password")
-	command.KeepOnCommandLine(root, "topic delete --yes", "topic alter --yes", "queue delete --yes", "queue reset --yes",
-		"stream truncate --yes", "stream erase --yes", "cluster config set --yes", "cluster config unset --yes")
-	command.KeepOnCommandLine(root, "tier adopt --accept-loss", "tier discard --yes",
-		"backup forget --yes", "backup forget --delete", "backup forget --with-erased", "backup forget --with-slices")
-	command.KeepOnCommandLine(root, "link run --skip-lost", "link promote --all", "link promote --force", "link cancel --all", "link cancel --yes")
-	command.KeepOnCommandLine(root, "recover --lift-fence", "recover --set-aside", "recover --skip-unresolved", "restore --skip-unresolved", "salvage --set-aside", "salvage --successor")
-	command.KeepOnCommandLine(root, "schema delete --permanent", "schema delete --yes", "schema show --id", "schema register --type", "schema check --type",
+	// What is saved for good must be visible in the command.
+	command.KeepOnCommandLine(root, "context add --save-password", "context set --save-password")
+	command.KeepOnCommandLine(root, "schema show --id", "schema register --type", "schema check --type",
 		"schema register --reference", "schema compatibility --set", "schema compatibility --reset", "schema compatibility --global")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	habits.Suggest(root)

@@ -3,11 +3,13 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -145,5 +147,50 @@ func TestBadSettings(t *testing.T) {
 				t.Errorf("more than one line: %q", line)
 			}
 		})
+	}
+}
+
+// Only the command line may confirm a loss. The test knows the flags by their names, so it also covers later commands.
+func TestConfirmationsIgnoreSettings(t *testing.T) {
+	confirms := regexp.MustCompile(`^(yes|force|delete|delete-config|permanent|before|reject|take-over|lift-fence|set-aside|accept-.*|skip-.*|with-(erased|revoked|slices))$`)
+	file, found := filepath.Join(t.TempDir(), "stela.yaml"), 0
+	if err := os.WriteFile(file, []byte("accept-loss: true\nyes: true\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var warnings strings.Builder
+	var walk func(cmd *cobra.Command)
+	walk = func(cmd *cobra.Command) {
+		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
+			if !confirms.MatchString(flag.Name) {
+				return
+			}
+			found++
+			warnings.Reset()
+			variable := cli.Environment + strings.ToUpper(strings.ReplaceAll(flag.Name, "-", "_"))
+			env := map[string]string{variable: "true", "STELA_CONFIG": file}
+			err := command.ApplySettings(cmd, cli.Environment, func(name string) (string, bool) { value, ok := env[name]; return value, ok })
+			if err != nil || flag.Changed || !strings.Contains(warnings.String(), variable) {
+				t.Errorf("%s --%s is %s after %q, %v", cmd.CommandPath(), flag.Name, flag.Value, &warnings, err)
+			}
+		})
+		for _, child := range cmd.Commands() {
+			walk(child)
+		}
+	}
+	walk(newRoot(&cli.Terminal{Err: &warnings, Getenv: func(string) (string, bool) { return "", false }}))
+	if found < 30 {
+		t.Errorf("only %d flags confirm a loss", found)
+	}
+}
+
+func TestPasswordWithOuterSpace(t *testing.T) {
+	s := newShell(t)
+	for _, password := range []string{"secret \n", "secret\t\r\n", " secret\n", "secret\u00a0"} {
+		file := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(file, []byte(password), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s.expect(2, "", "user set ann -b 127.0.0.1:1 --new-password "+file, "white space")
+		s.expect(2, password, "user set ann -b 127.0.0.1:1", "white space")
 	}
 }

@@ -46,6 +46,7 @@ The nodes then delete the slices that this cluster does not know, once
 		},
 	}
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "use the location although it lacks slices, whose records stay unreadable")
+	command.MarkConfirmations(cmd, "accept-loss")
 	return cmd
 }
 
@@ -134,6 +135,7 @@ the cluster. With a LOCATION, this command acts itself and needs no node.
 	cmd.Flags().BoolVar(&f.Delete, "delete", false, "delete the chain with its restore points, if it is still in the location")
 	cmd.Flags().BoolVar(&f.WithErased, withErasedFlag, false, "delete its erasures too, so that older chains may restore those events")
 	cmd.Flags().BoolVar(&f.WithSlices, "with-slices", false, "delete the copies of tiered records that no chain needs, where no cluster backs up any more")
+	command.MarkConfirmations(cmd, "delete", withErasedFlag, "with-slices")
 	return g.AddYes(cmd)
 }
 

@@ -100,6 +100,7 @@ take-over is refused while they have a leader. Leave the flag out for a drill.
 	flags.BoolVar(&config.WithRevoked, "with-revoked", false, "also bring back the users, passwords, ACLs and delegation tokens that were revoked after the point")
 	flags.BoolVar(&takeOver, "take-over", false, "make the nodes of the old cluster stop when they return")
 	flags.BoolVar(&skipUnresolved, "skip-unresolved", false, "with --take-over, take the old nodes for gone if their names cannot be looked up")
+	command.MarkConfirmations(cmd, "with-revoked", "take-over", "skip-unresolved")
 	return cmd
 }
 

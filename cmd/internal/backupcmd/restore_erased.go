@@ -16,6 +16,7 @@ const withErasedFlag = "with-erased"
 // AddWithErased adds the flag that lets a restore go on without an erasure that it cannot apply.
 func AddWithErased(cmd *cobra.Command) {
 	cmd.Flags().Bool(withErasedFlag, false, "go on if a later erasure cannot be applied, and list the streams to check")
+	command.MarkConfirmations(cmd, withErasedFlag)
 }
 
 // OnUnerased keeps a restore from bringing erased events back unnoticed. only names a topic, or is "" for all.

@@ -65,6 +65,7 @@ that is a directory, run it as the nodes' user.
 	cmd.Flags().StringVar(&v.backup, "repair-from", "", "the `location` of a backup with copies of the slices")
 	cmd.Flags().StringVar(&v.location, "tier", "", "the `location` of the nodes' tier, for a repair")
 	cmd.Flags().BoolVar(&v.withErased, withErasedFlag, false, "also repair rewritten slices, which brings back the events that a copy of the cluster has erased")
+	command.MarkConfirmations(cmd, withErasedFlag)
 	return cli.NewParent("tier", "Check and repair the records in a bucket or a shared directory", cmd, newTierAdopt(g), newTierDiscard(g))
 }
 

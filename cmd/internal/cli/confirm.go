@@ -12,9 +12,10 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
-// AddYes adds --yes to a command that deletes data. newRoot keeps the flag out of the environment.
+// AddYes adds --yes to a command that deletes data.
 func (g *Globals) AddYes(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVarP(&g.Yes, "yes", "y", false, "do not ask on a terminal before data is deleted")
+	command.MarkConfirmations(cmd, "yes")
 	return cmd
 }
 

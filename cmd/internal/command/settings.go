@@ -45,7 +45,13 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 		name := variableOf(flag, prefix)
 		value, inEnvironment := getenv(name)
 		key, inFile := file[flag.Name]
-		switch {
+		switch confirms := flag.Annotations[confirmation] != nil; {
+		case confirms && (value != "" || inFile):
+			if value == "" {
+				name = "the key " + flag.Name + " in " + path
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s is ignored, because --%s counts only on the command line\n", name, flag.Name)
+		case confirms:
 		case inEnvironment:
 			markSource(flag, fromEnvironment)
 			failed = setFlag(cmd.Flags(), flag, "environment variable "+name, splitValue(flag, value))
@@ -59,7 +65,21 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 	return failed
 }
 
-const commandLineOnly = "command-line-only"
+// The annotations of the flags that only the command line sets.
+const (
+	commandLineOnly = "command-line-only"
+	confirmation    = "confirmation"
+)
+
+// MarkConfirmations declares flags that confirm a loss or a deletion, or that say what is lost. They must be
+// visible in the command, so ApplySettings warns about such a variable or key instead of applying it.
+func MarkConfirmations(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		if err := cmd.Flags().SetAnnotation(name, confirmation, []string{"true"}); err != nil {
+			panic("BUG: " + err.Error())
+		}
+	}
+}
 
 // KeepOnCommandLine keeps the environment and the configuration file from setting a flag, because its
 // name means something else to another command. Each flag is given as "stream append --data".

@@ -47,6 +47,7 @@ are rejected.`,
 	flags.StringVar(&c.to.Text, "to", "", "the `position`: start, end, an offset, "+command.TimeHelp)
 	flags.Int32SliceVarP(&c.to.Partitions, "partition", "p", nil, "change only these `partitions`")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only show what would change")
+	command.MarkConfirmations(cmd, "to")
 	return cmd
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
+	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/link"
 )
 
@@ -38,5 +39,6 @@ to call the move off. With --all, --from chooses among several sources.`,
 	}
 	c.addTopicFlags(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "delete all closed copies, or all that --topics selects")
+	command.MarkConfirmations(cmd, "all")
 	return g.AddYes(cmd)
 }

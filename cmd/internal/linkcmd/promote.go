@@ -41,6 +41,7 @@ A promotion cannot be undone: an open topic gets nothing more from the source.`,
 	flags.DurationVar(&c.idle, "idle", 2*time.Second, "how long the source's topics must stand still")
 	flags.DurationVar(&c.timeout, "timeout", 2*time.Minute, "give up after this time")
 	flags.BoolVarP(&g.Yes, "yes", "y", false, "do not ask on a terminal before --force opens the copies")
+	command.MarkConfirmations(cmd, "all", "force", "yes")
 	return cmd
 }
 

@@ -53,6 +53,7 @@ The command keeps no state of its own. After any interruption, run it again.`,
 	flags.BoolVar(&c.config.SkipLost, "skip-lost", false, "go on if the source has deleted records before they were copied")
 	flags.StringVar(&c.metrics, "metrics", "", "serve /metrics at this `address`, without a login")
 	flags.StringVar(&c.logFormat, "log-format", "text", "text or json")
+	command.MarkConfirmations(cmd, "skip-lost")
 	return cmd
 }
 

@@ -107,6 +107,7 @@ the space.`,
 	flags.BoolVar(&f.skipUnresolved, "skip-unresolved", false, "with --take-over, take the other nodes for gone if their names cannot be looked up")
 	flags.BoolVar(&f.liftFence, "lift-fence", false, "let a fenced node start again in its former cluster; with --take-over, replace the cluster that has fenced it")
 	flags.BoolVar(&f.setAside, "set-aside", false, "move the node's data to a subdirectory, so that the node can start with --join")
+	command.MarkConfirmations(cmd, "accept-loss", "take-over", "skip-unresolved", "lift-fence", "set-aside")
 	return cmd
 }
 

@@ -99,6 +99,7 @@ Run it on each fenced node, because one may have newer records than another.`,
 	flags.StringVar(&location, "tier", "", "the `location` of the node's tier, if it has one")
 	flags.BoolVar(&setAside, "set-aside", false, "afterwards, move the data to a subdirectory, so that the node can start with --join")
 	flags.StringVar(&s.cluster, "successor", "", "the `id` of the new cluster, if it has not fenced this node or has been recovered since")
+	command.MarkConfirmations(cmd, "set-aside", "successor")
 	return cmd
 }
 

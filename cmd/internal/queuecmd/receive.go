@@ -68,6 +68,7 @@ With -o json, each message also has the number of its deliveries.`,
 	flags.BoolVar(&c.reject, "reject", false, "give the messages up, which sends them to the dead letters")
 	flags.StringVar(&c.reason, "error", "", "with --release or --reject, the `text` for the dead letter")
 	flags.DurationVar(&c.retryAfter, "retry-after", 0, "with --release, when to deliver the messages again (default: the queue's back-off)")
+	command.MarkConfirmations(cmd, "release", "reject")
 	return c.complete(cmd, func(ctx context.Context, args []string) error {
 		c.hasRetry = flags.Changed("retry-after")
 		if err := c.prepare(ctx, args[0]); err != nil {

@@ -32,6 +32,7 @@ drops all earlier ones. So --to end empties the queue.`,
 	}
 	cmd.Flags().StringSliceVarP(&c.topics, "topic", "t", nil, "the `topics` (default all of the queue)")
 	cmd.Flags().StringVar(&c.to, "to", "", "the `position`: start, end, "+command.TimeHelp)
+	command.MarkConfirmations(cmd, "to")
 	return c.complete(g.AddYes(cmd), func(ctx context.Context, args []string) error { return c.run(ctx, args[0]) })
 }
 

@@ -38,6 +38,7 @@ they cannot, unless another subject has the same schema.`,
 	})
 	cmd.Flags().StringVar(&c.version, "version", "", "delete only the version with this `number`")
 	cmd.Flags().BoolVar(&c.permanent, "permanent", false, "remove the schemas for good, also those that were deleted earlier")
+	command.MarkConfirmations(cmd, "permanent")
 	return c.complete(cmd, func(ctx context.Context, subjects []string) error {
 		// A repeated request for the latest version would delete another one.
 		if cmd.Flags().Changed("version") && !isNumber(c.version) {

@@ -52,6 +52,9 @@ func (c *userSet) run(ctx context.Context, user string) error {
 	if err != nil {
 		return err
 	}
+	if strings.TrimSpace(password) != password {
+		return command.Usagef("the password begins or ends with white space, which is invisible and which clients' config files may drop; remove it")
+	}
 	adm, done, err := c.Admin(ctx)
 	if err != nil {
 		return err

@@ -69,6 +69,7 @@ func (c *streamTruncate) complete(cmd *cobra.Command) *cobra.Command {
 	flags.StringVar(&c.before, "before", "", "the first `version` to keep, or end to keep none (required)")
 	flags.StringVarP(&c.expect, "expect", "e", "any", "the expected version: any, exists or a number")
 	flags.DurationVar(&c.timeout, "timeout", cli.ResponseTimeout, "how long to retry the truncation while the cluster is not responding")
+	command.MarkConfirmations(cmd, "before")
 	return c.AddYes(cmd)
 }
 

@@ -42,6 +42,7 @@ the first events of their keys' streams and no longer expire. That cannot be und
 	flags.IntVarP(&c.partitions, "partitions", "p", 0, "the new number of partitions, larger than the current one")
 	cli.AddTopicConfigs(cmd, &c.set)
 	flags.StringSliceVar(&c.remove, "delete-config", nil, "reset the configs with these `names` to their defaults; may be repeated")
+	command.MarkConfirmations(cmd, "delete-config")
 	return g.AddYes(cmd)
 }
 

@@ -64,6 +64,7 @@ With --append, a line that has neither an id nor an offset is always new.`,
 	}
 	c.addFlags(cmd)
 	cmd.Flags().BoolVar(&partial, "partial", false, "accept an export that is cut or filtered")
+	command.MarkConfirmations(cmd, "partial")
 	return cmd
 }
 
@@ -73,6 +74,7 @@ func (c *topicImport) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.Append, "append", false, "add the missing records to a topic that has other records")
 	cmd.Flags().BoolVar(&c.SkipErased, "skip-erased", false, "with --append, leave out records that may be erased events")
 	cmd.Flags().BoolVar(&c.SkipEqual, "skip-equal", false, "with --append and LogAppendTime, match records by their bytes")
+	command.MarkConfirmations(cmd, "append", "skip-erased", "skip-equal")
 }
 
 func (c *topicImport) parseFlags() (err error) {

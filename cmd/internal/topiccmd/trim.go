@@ -44,6 +44,7 @@ offset needs --partition if the topic has several.`,
 	flags.Int32SliceVarP(&c.before.Partitions, "partition", "p", nil, "trim only these `partitions`")
 	flags.BoolVarP(&c.Yes, "yes", "y", false, "delete without asking")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only show what would be deleted")
+	command.MarkConfirmations(cmd, "before", "partition", "yes")
 	return cmd
 }
 
