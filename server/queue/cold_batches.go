@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -31,7 +32,7 @@ type backlogKey struct {
 
 // A coldBacklog is what a node knows about a queue's cold batches. coldBacklogs.mu guards it.
 type coldBacklog struct {
-	batchBytes int // of the batch that was delivered last
+	batchBytes int // about the largest of the recent batches; 0 before the first
 	open       map[record.Partition]bool
 	usedAt     time.Time
 }
@@ -46,7 +47,7 @@ func (c *coldBacklogs) get(key backlogKey) *coldBacklog {
 	b := c.all[key]
 	if b == nil {
 		maps.DeleteFunc(c.all, func(_ backlogKey, b *coldBacklog) bool { return time.Since(b.usedAt) > backlogLasts })
-		b = &coldBacklog{batchBytes: usualBatchBytes, open: map[record.Partition]bool{}}
+		b = &coldBacklog{open: map[record.Partition]bool{}}
 		c.all[key] = b
 	}
 	b.usedAt = time.Now()
@@ -73,7 +74,8 @@ func (g *coldGate) admit(p *broker.Partition, hasDelivered bool) (ok, readAhead 
 	g.backlogs.mu.Lock()
 	defer g.backlogs.mu.Unlock()
 	b := g.backlogs.get(backlogKey{g.group, p.Topic().ID})
-	if g.isCold = true; b.batchBytes <= smallBatchBytes || b.batchBytes*len(g.partitions) <= openBytes {
+	batchBytes := cmp.Or(b.batchBytes, usualBatchBytes)
+	if g.isCold = true; batchBytes <= smallBatchBytes || batchBytes*len(g.partitions) <= openBytes {
 		return true, true
 	}
 	if hasDelivered || b.open[p.ID()] {
@@ -84,7 +86,7 @@ func (g *coldGate) admit(p *broker.Partition, hasDelivered bool) (ok, readAhead 
 			g.opened++
 		}
 	}
-	if g.counted = true; g.opened >= max(2, openBytes/b.batchBytes) {
+	if g.counted = true; g.opened >= max(2, openBytes/batchBytes) {
 		g.refused = true
 		return false, false
 	}
@@ -106,7 +108,8 @@ func (g *coldGate) endTurn(d *Delivered, isLoading bool) bool {
 	}
 	staysOpen := isLoading || d.More
 	if wasCold && d.Records > 0 {
-		b.batchBytes, staysOpen = len(d.Batches[0]), d.Ranges[len(d.Ranges)-1].Last < d.Batches[0].LastOffset()
+		b.batchBytes = max(len(d.Batches[0]), b.batchBytes-b.batchBytes/32)
+		staysOpen = d.Ranges[len(d.Ranges)-1].Last < d.Batches[0].LastOffset()
 	}
 	if staysOpen || !b.open[d.Partition.ID()] {
 		return false

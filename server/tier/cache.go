@@ -73,6 +73,8 @@ func (p *piece) isOutdated() bool { return p.err != nil && time.Since(p.loadedAt
 // The ranks of pieces, in the order of their eviction.
 const (
 	rankSpent     = iota // No reader is expected.
+	rankIdle             // Its reader is slow, or has left.
+	rankFinished         // Its reader has just reached its end, and may read its last block again.
 	rankWanted           // Only a reader that waits may evict this rank and the next.
 	rankDirectory        // Without it, the slice's other pieces cannot be found.
 	rankReserved         // It is not evicted.
@@ -82,12 +84,14 @@ func (p *piece) rank(now time.Time) int {
 	switch {
 	case p.loadedAt.IsZero():
 		return rankReserved
-	case p.err != nil || p.consumed:
+	case p.err != nil, now.Sub(p.usedAt) >= scanLasts, p.consumed && now.Sub(p.usedAt) >= reservedFor:
 		return rankSpent
+	case p.consumed:
+		return rankFinished
 	case now.Sub(p.loadedAt) < reservedFor:
 		return rankReserved
 	case now.Sub(p.usedAt) >= wantedFor:
-		return rankSpent
+		return rankIdle
 	case p.directory != nil:
 		return rankDirectory
 	}
@@ -172,7 +176,7 @@ func (c *cache) admits(p *piece, why need) bool {
 func (c *cache) isHalfFree(wanted int64) bool {
 	excess, now := c.bytes+wanted-c.tier.config.CacheBytes/2, time.Now()
 	for e := c.byUse.Front(); e != nil && excess > 0; e = e.Next() {
-		if p := e.Value.(*piece); p.rank(now) == rankSpent {
+		if p := e.Value.(*piece); p.rank(now) < rankWanted {
 			excess -= p.memory()
 		}
 	}

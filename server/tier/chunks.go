@@ -20,12 +20,14 @@ const (
 	maxPieceMemory = 2 << 20
 	// scanLasts is how long a partition counts as being read. A slow worker needs minutes to visit all of its partitions.
 	scanLasts = 10 * time.Minute
+	// keepsUpWithin is how soon after its download a fast reader finishes a chunk. A slow one may take as much at once, but later.
+	keepsUpWithin = time.Second
 )
 
 // A scan records how a partition is being read in sequence.
 type scan struct {
 	readAt time.Time
-	// pace is about the bytes per second of the pieces that were read to their end, as of pacedAt.
+	// pace is about the bytes per second of the pieces that were finished within keepsUpWithin, as of pacedAt.
 	pace    float64
 	pacedAt time.Time
 }

@@ -59,7 +59,7 @@ func TestReadersGetTheRateOfASlowLink(t *testing.T) {
 }
 
 func TestFastLinkIsFilled(t *testing.T) {
-	for _, test := range []struct{ partitions, blocks, roundTrips, requests int }{{1, 1000, 6, 20}, {48, 250, 10, 400}} {
+	for _, test := range []struct{ partitions, blocks, roundTrips, requests int }{{1, 1000, 6, 20}, {48, 250, 12, 480}} {
 		bubble.Test(t, func(t *testing.T) {
 			r, began := newReadTest(t, 128<<20, test.partitions, test.blocks, 30_000), time.Now()
 			r.replay(test.partitions, test.partitions*test.blocks*len(r.batch), time.Millisecond)

@@ -166,7 +166,7 @@ func (t *Tier) Read(ctx context.Context, request Request) (blocks Blocks, err er
 		isTaken := !request.MustFit || len(blocks.Batches) <= request.MaxBytes
 		if !p.consumed && last == end-1 && isTaken {
 			p.consumed = true
-			if s := t.cache.scans[r.source.slice.Partition]; s != nil {
+			if s := t.cache.scans[r.source.slice.Partition]; s != nil && time.Since(p.loadedAt) < keepsUpWithin {
 				s.addToPace(p.size())
 			}
 		}
