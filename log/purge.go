@@ -100,11 +100,18 @@ func (p *Purge) filterEntries(r *reader, filter PurgeFilter) error {
 		if err != nil {
 			return err
 		}
-		if h.Kind != segment.KindCommand || h.Shard != p.shard.number || h.TailBytes == h.PayloadBytes {
+		if h.Kind != segment.KindCommand || h.Shard != p.shard.number {
 			continue
 		}
 		var kept []byte
-		if tail, err = p.shard.tailOf(r, &h, tail); isDiscardedEverywhere(err) {
+		if h.TailBytes == h.PayloadBytes { // Damage in an entry without batches must not hold up an erasure.
+			if tail, err = r.ReadTail(&h, tail); err == nil {
+				kept, err = filterTail(&h, tail, filter)
+			}
+			if IsDamage(err) {
+				continue
+			}
+		} else if tail, err = p.shard.tailOf(r, &h, tail); isDiscardedEverywhere(err) {
 			// Its content is unknown and unreadable. Term 0 makes it an entry that replicas skip.
 			kept, err = record.AppendFooter(nil, nil, nil, 0), nil
 		} else if err == nil {

@@ -83,7 +83,8 @@ const (
 	//	value: uvarints: last minus first offset, failed deliveries, due time or 0,
 	//	       why the records wait for their dead letters (0 they do not, 1 rejected, 2 over the limit)
 	//	       from level 6, optionally: the last lock was lost u8, a worker chose the due time u8, then
-	//	       uvarints: repeated attempts, holder and end of the lock or 0, length of the error; the error
+	//	       uvarints: repeated attempts, holder and end of the lock or 0, length of the error; the error,
+	//	       which only releases before 0.8 have stored
 	RowPending byte = 'r'
 	// RowSegment marks a segment whose summary is not in the index yet. It describes this node's
 	// log, so a restore discards the rows that come with another node's snapshot.

@@ -131,15 +131,18 @@ func TestNotesAndLocksAreStoredFromTheirLevelOn(t *testing.T) {
 		p.expect(1, 10, Range{0, 2, 1})
 		p.use().AcknowledgeWith(1, Ack{0, 0, Reject}, Note{Reason: "why"})
 		p.use().AcknowledgeWith(1, Ack{1, 1, Unsent}, Note{Delay: time.Hour})
-		if bytes.Contains(p.commit(), []byte("why")) != extended {
+		if bytes.Contains(p.commit(), []byte("why")) {
 			t.Errorf("extended is %v, and the rows are %q", extended, p.rows)
+		}
+		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, "why"}}) {
+			t.Errorf("dead: %v", got)
 		}
 		if p.failOver(); !extended {
 			p.expect(2, 10, Range{1, 2, 1})
 			continue
 		}
 		p.expect(2, 10)
-		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, "why"}}) {
+		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, ""}}) {
 			t.Errorf("dead: %v", got)
 		}
 		// A restore ends the locks.

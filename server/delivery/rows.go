@@ -92,12 +92,41 @@ func (st *State) appendExtension(value []byte, s *span) []byte {
 	if s.phase == locked && s.durable {
 		holder, until = int64(s.holder), st.now.Date+s.rank-st.now.Uptime
 	}
-	if !st.Extended || holder == 0 && !s.suspect && !s.postponed && s.excuses == 0 && s.reason == "" {
+	if !st.Extended || holder == 0 && !s.suspect && !s.postponed && s.excuses == 0 {
 		return value
 	}
 	value = rows.AppendBool(rows.AppendBool(value, s.suspect), s.postponed)
-	return rows.AppendString(appendNumbers(value, int64(s.excuses), holder, until), s.reason)
+	return rows.AppendString(appendNumbers(value, int64(s.excuses), holder, until), "") // See WithoutReasons.
 }
+
+// WithoutReasons returns the body of a kinds.CommandQueue without the workers' errors that releases
+// before 0.8 have stored in it, or nil if it has none.
+func WithoutReasons(body []byte) (partition record.Partition, cleaned []byte) {
+	d := rows.NewDecoder("queue command", body)
+	partition, _, _ = readID(&d).Partition, d.Byte(), d.Bytes(d.Count(1))
+	for range d.Count(1) {
+		readOffset(&d)
+	}
+	found := false
+	for cleaned = slices.Clone(body[:len(body)-len(d.Remaining())]); len(d.Remaining()) > 0 && d.Err() == nil; {
+		first, value := readOffset(&d), d.Bytes(d.Count(1))
+		v := rows.NewDecoder("pending range", value)
+		for range fieldsBeforeReason {
+			v.Uint()
+		}
+		if reason := v.Remaining(); v.Err() == nil && len(reason) > 1 {
+			value, found = append(slices.Clone(value[:len(value)-len(reason)]), 0), true
+		}
+		cleaned = rows.AppendString(appendNumbers(cleaned, int64(first)), value)
+	}
+	if !found || d.Err() != nil {
+		return partition, nil
+	}
+	return partition, cleaned
+}
+
+// fieldsBeforeReason counts the numbers in a kinds.RowPending that has all its fields.
+const fieldsBeforeReason = 9
 
 // Apply calls write for each row that the body of a kinds.CommandQueue changes. A nil value deletes
 // the row, and write must not keep its arguments. Apply reports whether workers that wait for the
@@ -220,6 +249,10 @@ func (st *State) loadSpan(first, value []byte) error {
 	}
 	s.due = toMillis(s.due) // Earlier releases stored the number in the header, whatever its unit.
 	st.spans = append(st.spans, s)
+	if s.reason != "" { // An earlier release has stored it.
+		st.touch(s)
+		st.changed = true
+	}
 	if s.holder == 0 {
 		st.schedule(s)
 	} else {

@@ -28,7 +28,7 @@ type span struct {
 	failures    int32  // attempts that were used up; the limit applies to this number
 	due         int64  // ms since 1970; 0 for at once
 	cause       Cause  // why the queue gave the records up; 0 unless they are dead
-	reason      string // the worker's error in the last delivery; "" unless they are dead
+	reason      string // the worker's error in the last delivery; "" unless they are dead. It may quote a record that is erased later, so it is not stored
 	suspect     bool   // the last delivery ended without an outcome, so it may have crashed its worker
 	crashed     bool   // a worker has returned them after a crash that any of its jobs may have caused; it is not stored
 	postponed   bool   // due comes from a worker that returned the records, and not from their headers

@@ -168,6 +168,8 @@ func (d *droppedPartitions) filter(_ log.EntryInfo, footer record.Footer) ([]byt
 	for command := range footer.Commands() {
 		if partition, ok := streams.PartitionOf(command); ok && d.ids[partition] {
 			dead = append(dead, partition)
+		} else if partition, ok := hasReasons(command); ok && d.ids[partition] {
+			dead = append(dead, partition)
 		}
 	}
 	if dead == nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -41,10 +42,36 @@ func (s *search) filter(e log.EntryInfo, footer record.Footer) ([]byte, error) {
 			dead = append(dead, row.Partition)
 		}
 	}
-	if dead == nil {
+	if !s.dropsReasons(e, footer) && dead == nil {
 		return nil, nil
 	}
 	return footerWithout(footer, dead), nil
+}
+
+// hasReasons reports whether an earlier release has stored workers' errors in a command.
+func hasReasons(command record.Command) (record.Partition, bool) {
+	if command.Kind != kinds.CommandQueue {
+		return 0, false
+	}
+	partition, cleaned := delivery.WithoutReasons(command.Body)
+	return partition, cleaned != nil
+}
+
+// dropsReasons reports whether an entry has workers' errors that may quote events, and can lose them now.
+func (s *search) dropsReasons(e log.EntryInfo, footer record.Footer) bool {
+	for command := range footer.Commands() {
+		switch partition, ok := hasReasons(command); {
+		case !ok || !s.hasEvents(partition):
+		case e.Index <= s.applied:
+			s.deadSince = max(s.deadSince, e.Index)
+			return true
+		case e.Term < s.term: // It is superseded.
+			return true
+		default:
+			s.undecided = true
+		}
+	}
+	return false
 }
 
 // hasEvents reports whether to search a partition. It includes event stores without erasures, so
@@ -99,6 +126,7 @@ func (s *search) isCopyOf(e log.EntryInfo, run *index.Run) (bool, error) {
 
 // footerWithout returns the footer without these partitions' rows and commands, so that an index
 // rebuild cannot find their runs. For them it is as if the entry's segment had been removed.
+// The workers' errors that earlier releases have stored go too.
 func footerWithout(footer record.Footer, dead []record.Partition) []byte {
 	var rows []record.BatchInfo
 	for i := range footer.BatchCount() {
@@ -111,6 +139,11 @@ func footerWithout(footer record.Footer, dead []record.Partition) []byte {
 		partition, ofEvents := streams.PartitionOf(command)
 		if command.Kind == kinds.CommandRewrite || ofEvents && slices.Contains(dead, partition) { // A rewrite has one run.
 			continue
+		}
+		if command.Kind == kinds.CommandQueue {
+			if _, cleaned := delivery.WithoutReasons(command.Body); cleaned != nil {
+				command.Body = cleaned
+			}
 		}
 		commands = record.AppendCommand(commands, command.Kind, command.Body)
 	}
