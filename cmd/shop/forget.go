@@ -176,8 +176,9 @@ func (f *forget) search(ctx context.Context, log *client.Client) (count int, pla
 		readable[id] = readable[id] || isPlain
 		switch {
 		case !isPlain || string(r.Key) == id:
-		case len(r.Key) == 0:
-			fmt.Fprintf(f.Err, "warning: order %q has an address in a record of %s without a key, which only deleting the topic removes\n", id, r.Topic)
+		case r.Key == nil:
+			fmt.Fprintf(f.Err, "warning: order %q has an address in a record without a key; run 'stela stream erase-record %s --partition %d --offset %d'\n",
+				id, r.Topic, r.Partition, r.Offset)
 		default:
 			fmt.Fprintf(f.Err, "warning: order %q has an address under the key %q in %s; erase that stream too\n", id, r.Key, r.Topic)
 		}

@@ -120,7 +120,7 @@ func (m *Matcher) find(r *recordline.Record, line *fingerprint, expected Positio
 		}
 	}
 	// Events with equal ids match in their order, since shifted offsets would pair the wrong ones.
-	byPosition := r.IsCopy() && (!line.hasID || !s.Renumbered)
+	byPosition := r.IsCopy() && (!line.hasID || !s.Renumbered || r.Key == nil)
 	if i, found := s.indexOf(expected); found && byPosition && !m.taken[i] && s.judge(r, *line, &s.records[i].fingerprint) == Present {
 		return i, true
 	}

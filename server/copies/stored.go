@@ -78,7 +78,7 @@ func (s *Stored) isEvent(r *recordline.Record) bool { return s.EventStore && r.K
 
 func (s *Stored) fingerprintOf(r *recordline.Record) fingerprint {
 	id, source := streams.EventIdentity(r.Content())
-	f := fingerprint{remains: remains{r.Timestamp, record.Castagnoli(0, r.Key)}, hasID: len(id) > 0, erased: s.isEvent(r) && r.IsErased()}
+	f := fingerprint{remains: remains{r.Timestamp, record.Castagnoli(0, r.Key)}, hasID: len(id) > 0, erased: s.EventStore && r.IsErased()}
 	identity := recordline.Record{Key: r.Key, Value: r.Value, Headers: r.Headers}
 	if f.hasID && s.isEvent(r) {
 		kind, _ := r.Content().Header("ce_type")
@@ -182,7 +182,7 @@ func (s *Stored) judge(r *recordline.Record, line fingerprint, stored *fingerpri
 		return Present
 	}
 	switch {
-	case !anyErased || line.hasID || stored.hasID || line.key != stored.key:
+	case !anyErased || line.key != stored.key || r.Key != nil && (line.hasID || stored.hasID): // Without a key, an id identifies nothing.
 		return Displaced
 	case !r.Untimed && line.remains == stored.remains:
 		return Present
