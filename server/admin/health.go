@@ -151,9 +151,6 @@ var nodeChecks = []struct {
 	{"tier-hazard", func(n *Report, _ *observations) string {
 		return when(n.TierHazard != "", "reports that "+n.TierHazard)
 	}, "Change the settings of the tier's bucket. The nodes read them every minute."},
-	{"queue-holds-records", func(n *Report, _ *observations) string {
-		return when(n.HeldRecords != "", "keeps records beyond their retention for "+n.HeldRecords)
-	}, "Start or add workers before the disks fill up, or delete a queue that is not needed. If the jobs are delayed on purpose, raise the topic's retention."},
 	{"tier-flags-differ", func(n *Report, o *observations) string {
 		return o.describeOddFlag(n, "--tier", func(r *Report) string { return r.unclaimedTier })
 	}, "Start all nodes with the same --tier before you tier a topic."},
@@ -167,6 +164,9 @@ var nodeChecks = []struct {
 		isBackedUp := slices.ContainsFunc(o.nodes, func(r Report) bool { return r.BackupAge > 0 })
 		return when(isBackedUp && n.State == NodeReady && n.BackupAge <= 0, "could not take the backup over")
 	}, "Start it with the same --backup as the others."},
+	{"queue-holds-records", func(n *Report, _ *observations) string {
+		return when(n.HeldRecords != "", "keeps records beyond their retention for "+n.HeldRecords)
+	}, "Start or add workers before the disks fill up, or delete a queue that is not needed. If the jobs are delayed on purpose, raise the topic's retention."},
 }
 
 func when(condition bool, problem string) string {

@@ -118,7 +118,7 @@ func (w *Workload) checkHealthy(ctx context.Context) error {
 	}
 	defer func() { _ = response.Body.Close() }()
 	var health struct{ Status, Summary string }
-	if err := json.NewDecoder(response.Body).Decode(&health); err != nil || health.Status == "healthy" {
+	if err := json.NewDecoder(response.Body).Decode(&health); err != nil || isHealthy(health.Status, health.Summary) {
 		return err
 	}
 	return errors.New(health.Summary)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,6 +28,11 @@ type cleanedQueue struct {
 	// These have the offsets for which a request was sent, and whether it was confirmed.
 	accepted, cancelled map[int64]bool
 	violation           error // of the deliveries so far
+}
+
+// isHealthy reports whether a health report names no problem but the backlog that the queue "holding" keeps on purpose.
+func isHealthy(status, summary string) bool {
+	return status == "healthy" || strings.HasSuffix(summary, `beyond their retention for queue "holding" in topic holding.`)
 }
 
 // startCleanedQueues creates the queues and starts their clients.

@@ -311,7 +311,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "queue: the cleaner removes records that are held back", file: "server/cleaner/held.go",
-		from:   "offset = min(offset, first)",
+		from:   "free = min(free, first)",
 		to:     "_ = first",
 		faults: "restart", seeds: 4,
 	},

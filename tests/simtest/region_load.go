@@ -153,7 +153,7 @@ func (l *regionLoad) checkLatency(ctx context.Context) error {
 		return err
 	}
 	distant := h.Nodes[len(h.Nodes)-1]
-	if h.Status != "healthy" || distant.LagSeconds == nil || *distant.LagSeconds > 2*trip.Seconds() ||
+	if !isHealthy(h.Status, h.Summary) || distant.LagSeconds == nil || *distant.LagSeconds > 2*trip.Seconds() ||
 		distant.RoundTripSeconds == nil || time.Duration(*distant.RoundTripSeconds*1e9).Round(trip/10) != trip {
 		return fmt.Errorf("the health is wrong about node %d: %+v", distant.Node, h)
 	}
