@@ -14,7 +14,7 @@ func TestErrorsAndRetryTimesOverHTTP(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.createTopic("jobs", 1, nil)
 		n.call(201, "POST", "/v1/topics/jobs/records", `"a"`)
-		n.call(201, "PUT", queuePath, `{"topics":["jobs"]}`)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{`+noHold+`}}`)
 		receive := func() string {
 			return regexp.MustCompile(`"receipt":(".*?")`).FindStringSubmatch(n.call(200, "POST", receivePath+"?wait=8", ""))[1]
 		}

@@ -65,19 +65,18 @@ func TestWorkerWarnsOnce(t *testing.T) {
 		config.Logger = slog.New(slog.NewTextHandler(&logged, nil))
 		c := must(client.New(config))
 		defer c.Close()
-		if err := c.CreateTopics(ctx, client.JobTopic("dlq.q", 1, time.Hour)); err != nil {
-			w.t.Fatal(err)
-		}
 		accept := func(context.Context, *client.Message) error { return nil }
 		w.queue = c.Queue("q")
-		w.work(time.Second, client.WorkerConfig{}, client.QueueCounts{}, accept)
-		must(w.queue.Declare(ctx, client.QueueConfig{Unset: []string{"share.delays.enable"}}))
+		// The back-off outlasts the retention, which matters only without the hold.
+		must(w.queue.Declare(ctx, client.QueueConfig{Topics: []string{"jobs"}, Configs: map[string]string{"share.delivery.count.limit": "10000"}}))
+		w.work(time.Second, client.WorkerConfig{NoRetentionHold: true}, client.QueueCounts{}, accept)
+		must(w.queue.Declare(ctx, client.QueueConfig{Unset: []string{"share.delays.enable", "share.delivery.count.limit"}}))
 		for range 2 {
 			must(w.producer.Send(ctx, client.Job{Topic: "jobs", Delay: time.Hour}))
 		}
 		w.work(time.Second, client.WorkerConfig{}, client.QueueCounts{Accepted: 2}, accept)
 	})
-	for _, warning := range []string{"drops the jobs", "delayed jobs at once"} {
+	for _, warning := range []string{"removes a failing job", "delayed jobs at once"} {
 		if strings.Count(logged.String(), warning) != 1 {
 			t.Errorf("want %q once in\n%s", warning, &logged)
 		}
