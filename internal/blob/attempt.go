@@ -93,7 +93,7 @@ func (a *attempt) RoundTrip(request *http.Request) (*http.Response, error) {
 	request = request.WithContext(a.ctx)
 	for range maxRedirects + 1 {
 		if request.ContentLength > 0 {
-			request.Body = io.NopCloser(&uploadReader{attempt: a})
+			request.Body = io.NopCloser(&uploadReader{attempt: a, began: time.Now()})
 		}
 		response, err := a.bucket.transport.RoundTrip(request)
 		if err != nil {
@@ -158,6 +158,7 @@ func isSameService(endpoint, host string) bool {
 
 type uploadReader struct {
 	*attempt
+	began  time.Time
 	offset int
 }
 
@@ -167,7 +168,8 @@ func (r *uploadReader) Read(p []byte) (int, error) {
 	if r.offset >= len(r.upload) {
 		return 0, io.EOF
 	}
-	r.watchdog.Reset(r.silence)
+	// The buffers on a slow link empty in rare, large steps, and a new attempt would lose all that was sent.
+	r.watchdog.Reset(min(max(r.silence, time.Since(r.began)), maxSilence))
 	n := copy(p, r.upload[r.offset:])
 	r.offset += n
 	NoteProgress(r.ctx, n)

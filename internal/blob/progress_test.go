@@ -45,8 +45,10 @@ func (s *trickle) carry(ctx context.Context, from io.Reader) io.Reader {
 func (s *trickle) RoundTrip(r *http.Request) (*http.Response, error) {
 	response := &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: r}
 	if r.Method == http.MethodPut {
-		_, err := io.Copy(io.Discard, s.carry(r.Context(), r.Body))
-		return response, err
+		if _, err := io.Copy(io.Discard, s.carry(r.Context(), r.Body)); err != nil {
+			return nil, err
+		}
+		return response, sleep.For(r.Context(), 15*time.Second) // The buffers on the way still have a part of it.
 	}
 	first := 0
 	fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &first)
