@@ -29,7 +29,8 @@ type QueueConfig struct {
 	Unset   []string
 	// DeadLetters names the topic that gets each message that is rejected or reaches the delivery limit,
 	// or is NoDeadLetters. The cluster creates the topic if necessary, with unlimited retention. By
-	// default its name must begin with "dlq.". Letters have copies, unless those were turned off.
+	// default its name must begin with "dlq.". Letters have copies, unless those were turned off or the
+	// topic is an event store.
 	DeadLetters string
 }
 

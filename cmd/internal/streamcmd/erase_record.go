@@ -86,7 +86,7 @@ func nameCopies(g *cli.Globals, status client.Erasure) {
 			fmt.Fprintln(g.Err, "warning: a queue that you may not describe keeps its copies of failed events; ask an administrator to remove them")
 			continue
 		}
-		fmt.Fprintf(g.Err, "warning: queue %s keeps its copies of failed events in topic %s, as it has asked to; remove them with 'stela topic trim'\n",
+		fmt.Fprintf(g.Err, "warning: queue %s asks for copies of failed events, which stay in topic %s; remove them with 'stela topic trim'\n",
 			command.Escape(kept.Queue), kept.Topic)
 	}
 }
