@@ -81,7 +81,7 @@ func TestQueueLife(t *testing.T) {
 	}...)
 	await("queue list", `warning: queue q cannot store dead letters \(1 waiting\): .*dlq.q does not exist`)
 	runQueueSteps(t, c, []queueStep{
-		{line: "queue alter q --unset dead-letters,max-deliveries,backoff,delays --lock 2m --order-by-key -t news --from end", want: `q +changed\n$`},
+		{line: "queue alter q --unset dead-letters,max-deliveries,backoff,delays,hold-retention,share.isolation.level --lock 2m --order-by-key -t news --from end", want: `q +changed\n$`},
 		{line: "queue describe q", want: `VALUE\nshare.key.order.enable +true\nshare.record.lock.duration.ms +120000\n`},
 		{line: "queue describe q --all", want: `count.limit +5\n`},
 		{line: "queue alter q --max-backoff 10m", want: `warning: share.retry.backoff.max.ms.* no effect`},
@@ -94,7 +94,7 @@ func TestQueueLife(t *testing.T) {
 
 func TestQueueWrongInput(t *testing.T) {
 	c := startQueueNode(t)
-	runQueueSteps(t, c, queueStep{line: "queue create q -t mail"}, queueStep{line: "queue alter q --unset dead-letters,backoff,delays"})
+	runQueueSteps(t, c, queueStep{line: "queue create q -t mail"}, queueStep{line: "queue alter q --unset dead-letters,backoff,delays,hold-retention,share.isolation.level"})
 	for status, cases := range map[int]map[string]string{
 		1: {
 			"queue create q -t mail":                       "already exists; change it with 'stela queue alter'",
