@@ -14,12 +14,17 @@ import (
 // A Group is a consumer group or a queue that reads a topic.
 type Group struct {
 	Name      string
-	IsQueue   bool
-	Configs   map[string]string // of a queue
-	Positions []Position
+	Positions []Position // of a consumer group
+
+	// The other fields describe a queue.
+	IsQueue  bool
+	Deleted  bool // Only its positions are left.
+	Redrives bool // The topic has its dead letters.
+	Configs  map[string]string
+	Progress map[int32]record.Progress // by partition
 }
 
-// A Position is a group's committed offset, or the first offset that a queue has not settled.
+// A Position is a group's committed offset.
 type Position struct {
 	Partition int32
 	Offset    int64
@@ -42,28 +47,31 @@ func (r *Reader) Groups(name string) (groups []Group, _ error) {
 	for group, positions := range committed {
 		groups = append(groups, Group{Name: group, Positions: positions})
 	}
-	for g := range view.Groups() {
-		if !g.Consumes(topic.ID) {
+	for g := range view.GroupsWithDeleted() {
+		s := cmp.Or(g.Subscription(topic.ID), g.FormerSubscription(topic.ID))
+		if s == nil || s.Redrive && g.Options.DeadLetterTopic != name {
 			continue
 		}
-		positions, err := r.queuePositions(g, topic)
+		progress, err := r.queueProgress(g.Name, s, topic)
 		if err != nil {
 			return nil, fmt.Errorf("queue %q: %w", g.Name, err)
 		}
-		groups = append(groups, Group{Name: g.Name, IsQueue: true, Configs: g.Configs, Positions: positions})
+		groups = append(groups, Group{Name: g.Name, IsQueue: true, Deleted: g.Subscription(topic.ID) == nil, Redrives: s.Redrive, Configs: g.Configs, Progress: progress})
 	}
 	slices.SortFunc(groups, func(a, b Group) int { return cmp.Compare(a.Name, b.Name) })
 	return groups, nil
 }
 
-func (r *Reader) queuePositions(queue *meta.Group, topic *meta.Topic) (positions []Position, _ error) {
+func (r *Reader) queueProgress(queue string, s *meta.Subscription, topic *meta.Topic) (map[int32]record.Progress, error) {
+	all := map[int32]record.Progress{}
 	for number, p := range topic.Partitions {
 		scan := func(prefix []byte) (iter.Seq2[[]byte, []byte], func() error) { return r.index.Scan(p.Shard, prefix) }
-		first, err := delivery.FirstUnsettled(delivery.ID{Partition: p.Partition, Group: queue.Name}, queue.Subscription(topic.ID).Start(int32(number)), scan)
+		progress, err := delivery.StoredProgress(delivery.ID{Partition: p.Partition, Group: queue}, scan, s.Start(int32(number)))
 		if err != nil {
 			return nil, err
 		}
-		positions = append(positions, Position{Partition: int32(number), Offset: int64(first)})
+		progress.Redrives = s.Redrive
+		all[int32(number)] = progress
 	}
-	return positions, nil
+	return all, nil
 }

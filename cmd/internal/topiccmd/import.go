@@ -147,6 +147,9 @@ func importTable(r transfer.Result) *command.Table {
 	if r.Skipped > 0 {
 		t.Add("left out as possibly erased", r.Skipped)
 	}
+	if r.Finished > 0 {
+		t.Add("left out as finished", r.Finished)
+	}
 	if r.Aborted > 0 {
 		t.Add("left out as aborted", r.Aborted)
 	}

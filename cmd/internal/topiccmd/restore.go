@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/copies"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -26,6 +27,8 @@ type topicRestore struct {
 	topicImport
 	from    backups.Request
 	scratch string
+
+	namesGroups bool // --with-groups is given, with either value.
 }
 
 func newTopicRestore(g *cli.Globals) *cobra.Command {
@@ -41,12 +44,12 @@ The command restores the whole point into a scratch directory, and imports the
 topic from there as 'topic import' does. Run it again to resume it, with --at
 if the backup has a newer point of the topic by then.
 
-A new topic keeps its offsets. With --with-groups, its consumer groups and
-queues continue where they were at that point.
+A new topic keeps its offsets. Under its old name, or with --with-groups, its
+consumer groups and queues continue where they were at that point.
 
 ` + backups.LocationHelp,
 		Example: `  stela topic restore orders --from s3://backups/stela
-  stela topic restore orders --from backups --as orders --with-groups
+  stela topic restore orders --from backups --as orders
   stela topic restore orders --from backups --at '2 hours ago' --as old-orders`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -60,6 +63,7 @@ queues continue where they were at that point.
 			}
 			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
 			c.from.Unerased, c.KeepVersions = backupcmd.OnUnerased(g, cmd, args[0]), true
+			c.namesGroups = cmd.Flag("with-groups").Changed
 			return cli.NeedsOnTopic(c.restoreTopic(cmd.Context(), args[0]), cli.ImportOperations, c.Topic)
 		},
 	}
@@ -69,7 +73,7 @@ queues continue where they were at that point.
 	flags.StringVar(&c.from.Location, "from", "", "the backup's `location`")
 	flags.StringVar(&c.from.At, "at", "", "restore the topic as it last was at or before this `time`: "+command.TimeHelp)
 	flags.StringVar(&c.Topic, "as", "", "the `name` of the new topic; by default TOPIC-restored")
-	flags.BoolVar(&c.KeepOffsets, "with-groups", false, "also restore the positions of the topic's groups and queues")
+	flags.BoolVar(&c.KeepOffsets, "with-groups", false, "also restore the topic's groups and queues; true under the old name")
 	flags.StringVar(&c.scratch, "scratch", "", "a `directory` with room for the whole backup; by default the temporary one")
 	return cmd
 }
@@ -94,40 +98,40 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	}
 	at := backup.FormatTime(point.Time)
 	c.Label = "from a backup with --at " + at
+	c.Original = copies.Original{Name: name, ID: point.ID}
+	if err := c.chooseGroups(restored, name, at); err != nil {
+		return err
+	}
 	result, err := c.run(ctx)
 	if err != nil {
 		return err
 	}
-	groups, err := c.restoreGroups(ctx, restored, name, at, result)
-	if err != nil {
-		return err
+	if slices.ContainsFunc(c.Groups, func(g offline.Group) bool { return g.IsQueue && !g.Deleted && !g.Redrives }) {
+		fmt.Fprintln(c.Err, cli.NoteLine("the backup cannot know which jobs were finished after its point %s, so those may run again", at))
 	}
 	t := importTable(result)
-	if t.Add("point", at); len(groups) > 0 {
-		t.Add("groups and queues", strings.Join(groups, ", "))
+	if t.Add("point", at); len(result.Groups) > 0 {
+		t.Add("groups and queues", strings.Join(result.Groups, ", "))
 	}
 	return c.Print(struct {
 		transfer.Result
-		Point  string   `json:"point"`
-		Groups []string `json:"groups,omitempty"`
-	}{result, at, groups}, t)
+		Point string `json:"point"`
+	}{result, at}, t)
 }
 
-// restoreGroups acts only on request, because a queue that gets the topic hands its records to workers.
-func (c *topicRestore) restoreGroups(ctx context.Context, from *offline.Reader, name, at string, result transfer.Result) (names []string, _ error) {
+// chooseGroups gives a copy under another name no queue unless asked, because its workers would run the jobs twice.
+func (c *topicRestore) chooseGroups(from *offline.Reader, name, at string) error {
 	groups, err := from.Groups(name)
-	if err != nil || len(groups) == 0 || !result.KeptOffsets {
-		return nil, err
+	if c.Topic != name {
+		groups = slices.DeleteFunc(groups, func(g offline.Group) bool { return g.Deleted || g.Redrives })
 	}
-	if !c.KeepOffsets {
+	switch {
+	case c.KeepOffsets || c.Topic == name && !c.namesGroups:
+		c.Groups = groups
+	case len(groups) > 0 && !c.namesGroups:
 		fmt.Fprintln(c.Err, cli.NoteLine("the backup also has the topic's groups and queues, such as %q; to restore their positions, repeat the command with --with-groups --at %s", groups[0].Name, at))
-		return nil, nil
 	}
-	err = withTransfer(ctx, c.Globals, func(cluster *transfer.Cluster) (err error) {
-		names, err = cluster.RestoreGroups(ctx, c.Topic, groups)
-		return err
-	})
-	return names, err
+	return err
 }
 
 // choosePoint prefers a topic that is gone to the one that has its name now, and names the others.

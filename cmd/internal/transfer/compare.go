@@ -29,7 +29,7 @@ type comparison struct {
 	// isSkipped says that the present line is one of those.
 	isSkipped bool
 
-	present, removed int64
+	present, removed, finished int64
 }
 
 // loadTarget reads the fingerprints of the topic's records.
@@ -105,6 +105,9 @@ func (j *job) compare(ctx context.Context, step string, visit func(r *recordline
 	}
 	err := j.eachRecord(ctx, step, func(r *recordline.Record, partition int32) error {
 		isMissing, err := lacks(r, partition)
+		if isMissing {
+			isMissing, err = c.isUnfinished(r)
+		}
 		if isMissing && j.isMarked(r) {
 			err = r.CheckVersion(j.lengths[string(r.Key)] + added[string(r.Key)])
 			added[string(r.Key)]++

@@ -22,6 +22,8 @@ const maxOriginBytes = 30_000
 // An origin is the placed.OriginConfig of a topic whose records have kept their offsets.
 type origin struct {
 	Digest string `json:"import"`
+	// Of is the topic in a backup, whose later restores repeat the erasures in this copy.
+	Of string `json:"of,omitempty"`
 	// Ends are those of the partitions when the topic was opened. Later imports leave no gaps.
 	Ends []int64 `json:"ends,omitempty"`
 }
@@ -37,7 +39,7 @@ func (t *liveTopic) origin() (o origin) {
 func (o origin) String() string {
 	text, _ := json.Marshal(o) // It has only a string and numbers.
 	if len(text) > maxOriginBytes {
-		return origin{Digest: o.Digest}.String()
+		return origin{Digest: o.Digest, Of: o.Of}.String()
 	}
 	return string(text)
 }
@@ -81,6 +83,9 @@ func (j *job) fill(ctx context.Context) error {
 	})
 	if err == nil {
 		err = f.finish(ctx)
+	}
+	if err == nil {
+		err = j.placeQueues(ctx)
 	}
 	if err == nil {
 		err = j.truncateStreams(ctx, markers)
@@ -157,7 +162,7 @@ func (f *filler) flush(ctx context.Context) error {
 func (f *filler) open(ctx context.Context) error {
 	note := ""
 	if f.result.KeptOffsets {
-		o := origin{Digest: f.survey.digest}
+		o := origin{Digest: f.survey.digest, Of: f.Original.String()}
 		for _, p := range f.partitions {
 			o.Ends = append(o.Ends, p.End())
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/offline"
 )
 
 // A Request describes an import.
@@ -24,6 +25,10 @@ type Request struct {
 	KeepVersions bool
 	// KeepOffsets fails unless all records keep their offsets.
 	KeepOffsets bool
+	// Groups are the source's consumer groups and queues that are to continue in the topic.
+	Groups []offline.Group
+	// Original identifies the topic that a backup has the source from, and is otherwise zero.
+	Original copies.Original
 	// SkipErased leaves out the lines that may be erased events of the topic, instead of failing.
 	SkipErased bool
 	// SkipEqual takes equal bytes for the same record in a topic that replaces times, instead of failing.
@@ -41,9 +46,11 @@ type Result struct {
 	Present  int64  `json:"present"` // The topic had them already.
 	Removed  int64  `json:"removed"` // The topic has compacted or expired them, or has newer values of their keys.
 	Aborted  int64  `json:"aborted"`
-	Skipped  int64  `json:"skipped"` // They may be events that the topic has erased.
+	Skipped  int64  `json:"skipped"`            // They may be events that the topic has erased.
+	Finished int64  `json:"finished,omitempty"` // They are left out, because the queues would run them again.
 
-	KeptOffsets bool `json:"keptOffsets"`
+	KeptOffsets bool     `json:"keptOffsets"`
+	Groups      []string `json:"groups,omitempty"` // The groups and queues that have got their positions.
 }
 
 // A job is the state of one import.
@@ -78,7 +85,7 @@ func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
 			return j.result, err
 		}
 	}
-	for _, step := range []func(context.Context) error{j.write, j.tightenConfigs} {
+	for _, step := range []func(context.Context) error{j.configureQueues, j.write, j.tightenConfigs} {
 		if err := step(ctx); err != nil {
 			hint := "the same command resumes it"
 			if j.Append && !j.isClosed && j.survey.unplaced {
@@ -94,7 +101,7 @@ func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
 		j.Note("keys have moved to other partitions than in the source; producers must hash them as Java's client does, " +
 			"so give kcat and librdkafka partitioner=murmur2_random")
 	}
-	return j.result, nil
+	return j.result, j.restoreGroups(ctx)
 }
 
 func (j *job) checkSource(ctx context.Context) error {
@@ -134,8 +141,8 @@ func (j *job) prepareTarget(ctx context.Context) error {
 	j.ends, j.counts = make([]int64, j.target.Partitions), make([]int64, j.target.Partitions)
 	switch {
 	case j.result.Created:
-		if len(j.survey.marked) > 0 {
-			if _, err := j.compare(ctx, "checking the truncations", func(*recordline.Record, int32, bool) error { return nil }); err != nil {
+		if len(j.survey.marked) > 0 || len(j.Groups) > 0 && !j.result.KeptOffsets {
+			if _, err := j.compare(ctx, "checking the records", func(*recordline.Record, int32, bool) error { return nil }); err != nil {
 				return err
 			}
 		}
@@ -180,7 +187,10 @@ func (j *job) checkTarget(ctx context.Context) error {
 		j.result.Skipped += c.skipped[key]
 		j.Note("skipping %d records that may be erased events of stream %.100q", c.skipped[key], key)
 	}
-	j.result.Present, j.result.Removed = c.present, c.removed
+	if c.finished > 0 {
+		j.Note("leaving out %d jobs that the topic's queues had finished; to get them too, use a new name", c.finished)
+	}
+	j.result.Present, j.result.Removed, j.result.Finished = c.present, c.removed, c.finished
 	return j.checkLimits(&missing)
 }
 
