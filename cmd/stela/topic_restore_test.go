@@ -17,6 +17,7 @@ func TestTopicRestoreKeepsLaterErasures(t *testing.T) {
 	at := regexp.MustCompile(`\d{4}-\S+Z`).FindString(s.expect(0, "", "backup create "+location))
 	s.expect(0, "", "stream erase people ada --before end --no-wait")
 	s.expect(0, "", "backup create "+location)
+	s = shellAt(t, testcluster.Embedded(t, 1)) // In another cluster, only the backup knows of the erasure.
 	s.expect(0, "", "topic restore people --from "+location+" --at "+at, "imported 1")
 	s.expect(0, "", "stream erase people-restored ada --wait-only", "1 done")
 	s.expect(0, "", "topic export people-restored", `"value":null`, `"version":0,"effect":"erase"} {"exported":1}`)

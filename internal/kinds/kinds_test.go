@@ -136,6 +136,7 @@ var released = map[string]int64{
 	"RowRecordErasure": 'k',
 	"RowErasedRecord":  'n',
 	"RowPurgeOrder":    'u',
+	"RowFormerErasure": 'w',
 	"RowSkipped":       'x',
 }
 

@@ -99,6 +99,11 @@ const (
 	//	key:   partition u32
 	//	value: entry u64, term u64
 	RowPurgeOrder byte = 'u'
+	// RowFormerErasure holds an erasure in a dropped partition, which a restore of its topic repeats.
+	//
+	//	key:   partition u32, then the hash of a stream's key in 16 bytes, or a record's offset u64
+	//	value: the stream's first version that stays u64, or the record's timestamp u64
+	RowFormerErasure byte = 'w'
 	// RowSkipped marks an entry that has the right term but was not applied. The value is empty.
 	//
 	//	key: entry u64

@@ -186,7 +186,7 @@ func (m *shardStateMachine) dropPartition(e *replication.Committed, partition re
 	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.Dropped = a.endOffset, true })
 	m.batch.DropPartition(m.shard.id, partition)
 	m.forgetAborted(p, math.MaxInt64)
-	if err := errors.Join(m.forgetTruncations(p), m.forgetErasedRecords(p)); err != nil {
+	if err := errors.Join(m.keepErasures(p), m.forgetTruncations(p), m.forgetErasedRecords(p)); err != nil {
 		return err
 	}
 	prefix := producers.AppendPartition(nil, partition)

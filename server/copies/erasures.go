@@ -1,11 +1,11 @@
 package copies
 
 import (
-	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/streams"
 )
 
 // An Original is a topic in a backup. The cluster may have deleted it since, and given its name to another.
@@ -40,8 +40,8 @@ type ErasedRecord struct {
 
 // HashKey lets a client recognize the key of a stream, without showing it to a client that may not read the topic.
 func HashKey(key []byte) string {
-	sum := sha256.Sum256(key)
-	return hex.EncodeToString(sum[:16])
+	hash := streams.HashKey(key)
+	return hex.EncodeToString(hash[:])
 }
 
 // AddStream notes that a stream is erased before a version.

@@ -41,6 +41,7 @@ func (s *Server) addRoutes() {
 	serve("POST", "/v1/topics/{topic+}/append", "topic_append", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.appendAtomic))
 	serve("DELETE", stream, "stream_truncate", onTopic(access.Delete), s.throttle(access.ProducerByteRate, s.truncateStream))
 	serve("GET", stream+"/erasure", "stream_erasure", onTopic(access.Describe), s.throttle(access.ConsumerByteRate, s.erasureStatus))
+	serve("GET", topic+"/erasures", "topic_erasures", onTopic(access.Describe), s.throttle(access.RequestPercentage, s.topicErasures)) // and Describe on the cluster, for deleted ones
 	serve("GET", topic+"/replay", "stream_replay", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.replayStreams))
 	serve("GET", topic+"/records", "records_read", onTopic(access.Read), s.throttle(access.ConsumerByteRate, s.readRecords))
 	serve("POST", topic+"/records", "records_write", onTopic(access.Write), s.throttle(access.ProducerByteRate, s.writeRecords))

@@ -68,7 +68,8 @@ type Reader struct {
 	index   *index.Index
 	broker  *broker.Broker
 	hasTier bool
-	closers []func() error // in the order of opening
+	erased  map[string]*laterErasures // by topic
+	closers []func() error            // in the order of opening
 
 	mu    sync.Mutex // guards fatal
 	fatal error
@@ -82,7 +83,7 @@ func Open(config Config) (*Reader, error) {
 	if config.Logger == nil {
 		config.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Reader{hasTier: config.Tier != nil}
+	r := &Reader{hasTier: config.Tier != nil, erased: map[string]*laterErasures{}}
 	if err := r.open(config); err != nil {
 		return nil, errors.Join(fmt.Errorf("read data directory %s: %w", config.Dir, err), r.Close())
 	}

@@ -48,6 +48,10 @@ func (r *Reader) export(ctx context.Context, topic *meta.Topic, start, end []rec
 		}
 		line := recordline.Record{Partition: e.Partition, Offset: int64(e.Offset), Timestamp: e.Timestamp, Key: e.Key, Value: e.Value, Headers: e.Headers}
 		line.LogAppendTime = e.LogAppendTime
+		erased, err := r.eraseLater(topic, &line)
+		if err != nil {
+			return err
+		}
 		if topic.Options.EventStore && line.MayTruncate() {
 			p, err := r.broker.PartitionOf(topic, e.Partition)
 			if err != nil {
@@ -57,7 +61,7 @@ func (r *Reader) export(ctx context.Context, topic *meta.Topic, start, end []rec
 			if err != nil {
 				return err
 			}
-			line.SetEffect(version, start.Start, start.Erased)
+			line.SetEffect(version, max(start.Start, erased), max(start.Erased, erased))
 		}
 		return visit(&line)
 	}

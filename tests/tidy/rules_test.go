@@ -48,7 +48,7 @@ var layers = map[string][]string{
 	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
 	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
-	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/delivery", "server/layout", "server/meta", "server/producers", "server/recovery", "server/subscription", "server/tier"},
+	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/copies", "server/delivery", "server/erasure", "server/layout", "server/meta", "server/producers", "server/recovery", "server/subscription", "server/tier"},
 	"server/copies":       {"log/record", "server/streams"},
 	"server/console":      {},
 	"server/registry":     {"log/record", "server/access", "server/apierr", "server/broker", "server/meta", "server/subscription"},
@@ -79,7 +79,7 @@ var layers = map[string][]string{
 	"server/gateway": {
 		"log/record", "server/apierr", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
 		"server/erasure", "server/streams", "server/subscription", "server/tags", "server/admin", "server/browse", "server/delivery", "server/queue",
-		"server/backup", "server/copies", "server/membership", "server/registry", "server/tier",
+		"server/backup", "server/copies", "server/layout", "server/membership", "server/registry", "server/tier",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",

@@ -19,10 +19,15 @@ func AddWithErased(cmd *cobra.Command) {
 	command.MarkConfirmations(cmd, withErasedFlag)
 }
 
+// WithErased returns the value of that flag.
+func WithErased(cmd *cobra.Command) bool {
+	allowed, _ := cmd.Flags().GetBool(withErasedFlag) // AddWithErased has defined it.
+	return allowed
+}
+
 // OnUnerased keeps a restore from bringing erased events back unnoticed. only names a topic, or is "" for all.
 func OnUnerased(g *cli.Globals, cmd *cobra.Command, only string) *func(topic string, e backup.Erasure) error {
-	allowed, _ := cmd.Flags().GetBool(withErasedFlag) // AddWithErased has defined it.
-	listed := map[string]bool{}
+	allowed, listed := WithErased(cmd), map[string]bool{}
 	return new(func(topic string, e backup.Erasure) error {
 		stream := fmt.Sprintf("stream %q of topic %s before version %d", e.Key, topic, e.Before)
 		later := cmp.Or(e.Name, "of unknown name")

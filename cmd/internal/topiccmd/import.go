@@ -99,34 +99,45 @@ func (c *topicImport) run(ctx context.Context) (result transfer.Result, err erro
 
 // upload implements transfer.Request.Upload.
 func (c *topicImport) upload(ctx context.Context, cluster *transfer.Cluster, lines []byte) error {
+	method, path := http.MethodPost, "/v1/topics/"+url.PathEscape(c.Topic)+"/records"
+	if lines == nil {
+		method, path = http.MethodGet, "/v1/access?operation=delete&resource=topic:"+url.QueryEscape(c.Topic)
+	}
+	_, err := c.callAPI(ctx, cluster, method, path, lines)
+	return err
+}
+
+// callAPI sends a request to the HTTP API of the brokers' cluster. One without lines comes before the first
+// write, so it waits only for a node that asks for patience.
+func (c *topicImport) callAPI(ctx context.Context, cluster *transfer.Cluster, method, path string, lines []byte) (body []byte, _ error) {
 	flags := *c.Globals
 	flags.HTTPNamed = true // The default address will do, because the request names the brokers' cluster.
 	api, err := flags.NodeAPI()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer api.Close()
 	id, err := cluster.Library.ClusterID(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	method, path, attempts := http.MethodPost, "/v1/topics/"+url.PathEscape(c.Topic)+"/records", 0
-	if lines == nil {
-		method, path = http.MethodGet, "/v1/access?operation=delete&resource=topic:"+url.QueryEscape(c.Topic)
-	}
-	return transfer.Retry(ctx, func(ctx context.Context) (final bool, err error) {
+	attempts := 0
+	err = transfer.Retry(ctx, func(ctx context.Context) (final bool, err error) {
 		request, err := http.NewRequestWithContext(ctx, method, api.BaseURL(api.Named[attempts%len(api.Named)])+path, bytes.NewReader(lines))
 		if attempts++; err != nil {
 			return true, err
 		}
 		request.Header = http.Header{"Content-Type": {"application/jsonl"}, "Stela-Cluster": {id}}
 		response, err := api.Do(request)
+		if err == nil {
+			defer response.Body.Close()
+			body, err = io.ReadAll(response.Body)
+		}
 		switch cli.HTTPStatus(err) {
-		case 0, http.StatusNotFound, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-			if err == nil {
-				return true, response.Body.Close()
-			}
-			return lines == nil && attempts == len(api.Named), err
+		case 0, http.StatusNotFound:
+			return lines == nil && attempts >= len(api.Named), err
+		case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+			return false, err
 		case http.StatusBadRequest:
 			if strings.Contains(err.Error(), "unknown field") {
 				err = fmt.Errorf("the node at %s runs an older release, which cannot truncate copied streams; finish the upgrade", request.URL.Host)
@@ -134,6 +145,7 @@ func (c *topicImport) upload(ctx context.Context, cluster *transfer.Cluster, lin
 		}
 		return true, err
 	})
+	return body, err
 }
 
 func importTable(r transfer.Result) *command.Table {

@@ -29,6 +29,7 @@ type topicRestore struct {
 	scratch string
 
 	namesGroups bool // --with-groups is given, with either value.
+	withErased  bool
 }
 
 func newTopicRestore(g *cli.Globals) *cobra.Command {
@@ -38,7 +39,8 @@ func newTopicRestore(g *cli.Globals) *cobra.Command {
 		Short: "Restore one topic from a backup into the running cluster",
 		Long: `Restore a topic under a new name, from the last point of a backup that has it.
 For a deleted topic, that is the point before its deletion, even if a producer
-has created the topic again. Events that were erased since then stay erased.
+has created the topic again. Events that the cluster has erased since then stay
+erased; for an event store, the command therefore needs the HTTP API.
 
 The command restores the whole point into a scratch directory, and imports the
 topic from there as 'topic import' does. Run it again to resume it, with --at
@@ -63,7 +65,7 @@ consumer groups and queues continue where they were at that point.
 			}
 			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
 			c.from.Unerased, c.KeepVersions = backupcmd.OnUnerased(g, cmd, args[0]), true
-			c.namesGroups = cmd.Flag("with-groups").Changed
+			c.namesGroups, c.withErased = cmd.Flag("with-groups").Changed, backupcmd.WithErased(cmd)
 			return cli.NeedsOnTopic(c.restoreTopic(cmd.Context(), args[0]), cli.ImportOperations, c.Topic)
 		},
 	}
@@ -83,7 +85,7 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	if err != nil {
 		return err
 	}
-	files, _, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
+	files, backedUp, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
 	if err != nil {
 		return err
 	}
@@ -93,6 +95,9 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 		return err
 	}
 	defer func() { err = cmp.Or(err, restored.Close()) }()
+	if err := c.repeatErasures(ctx, restored, name, backedUp.Cluster); err != nil {
+		return err
+	}
 	c.Source = func(ctx context.Context, visit func(*recordline.Record) error) (*recordline.Topic, error) {
 		return restored.Export(ctx, name, visit)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -89,6 +90,23 @@ func (c *Cluster) describe(ctx context.Context, name string) (*liveTopic, error)
 		t.Configs[inherited], t.Configs[placed.DefaultsConfig] = t.effective[inherited], t.effective[placed.DefaultsConfig]
 	}
 	return t, nil
+}
+
+// An Identity is what a restore needs to know of a live topic.
+type Identity struct {
+	ID record.TopicID // zero if there is no such topic
+	// EventStore is also true if the user may not see the topic's configs.
+	EventStore bool
+}
+
+// Identify describes the topic that has a name now.
+func (c *Cluster) Identify(ctx context.Context, name string) (Identity, error) {
+	topics, err := command.NewAdmin(c.Kafka).ListTopicsWithInternal(ctx, name)
+	if err != nil || errors.Is(topics[name].Err, kerr.UnknownTopicOrPartition) {
+		return Identity{}, err
+	}
+	t, err := c.describe(ctx, name)
+	return Identity{ID: record.TopicID(topics[name].ID), EventStore: err != nil || t.effective.isEventStore()}, topics[name].Err
 }
 
 // partitionsOf returns the partitions of a topic with their leaders, unless the topic was deleted since

@@ -1,0 +1,133 @@
+package offline
+
+import (
+	"context"
+	"errors"
+
+	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/erasure"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// A Stored describes a topic of the directory to a cluster that may have erased some of it since.
+type Stored struct {
+	copies.Original
+	EventStore bool
+	Partitions map[int32]record.Partition // those that have had records
+}
+
+// laterErasures are what Export leaves out of one topic, although the directory has it.
+type laterErasures struct {
+	streams map[string]int64
+	records map[copies.ErasedRecord]bool
+	// subjects has the erased records that the topic's dead letters may be about. They name no queue.
+	subjects map[delivery.Subject]bool
+}
+
+// RepeatErasures makes Export redact what a cluster has erased of a topic, as the cluster did. For dead
+// letters, it also asks about the topics that they are about.
+func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Stored) (*copies.Erasures, error)) error {
+	topic := r.broker.View().TopicByName(name)
+	if topic == nil || r.erased[name] != nil {
+		return nil
+	}
+	stored := Stored{Original: copies.Original{Name: name, ID: topic.ID}, EventStore: topic.Options.EventStore, Partitions: map[int32]record.Partition{}}
+	_, ends, err := r.Bounds(name)
+	if err != nil {
+		return err
+	}
+	for number, p := range topic.Partitions {
+		if ends[number] > 0 {
+			stored.Partitions[int32(number)] = p.Partition
+		}
+	}
+	found, err := ask(stored)
+	if err != nil {
+		return err
+	}
+	later := &laterErasures{streams: found.Streams, records: map[copies.ErasedRecord]bool{}, subjects: map[delivery.Subject]bool{}}
+	for _, erased := range found.Records {
+		later.records[erased] = true
+	}
+	if r.erased[name] = later; !topic.Options.TakesDeadLetters {
+		return nil
+	}
+	return r.findErasedSubjects(ctx, name, ask)
+}
+
+func (r *Reader) findErasedSubjects(ctx context.Context, letters string, ask func(Stored) (*copies.Erasures, error)) error {
+	topics, subjects := map[string]bool{}, r.erased[letters].subjects
+	_, err := r.Export(ctx, letters, func(line *recordline.Record) error {
+		if subject, isLetter := delivery.SubjectOf(line.Content()); isLetter {
+			topics[subject.Topic] = true
+		}
+		return nil
+	})
+	for name := range topics {
+		if err = errors.Join(err, r.RepeatErasures(ctx, name, ask)); err != nil {
+			return err
+		}
+		if later := r.erased[name]; later == nil || len(later.streams)+len(later.records)+len(later.subjects) == 0 {
+			continue
+		}
+		_, err = r.Export(ctx, name, func(line *recordline.Record) error {
+			if subject, _ := delivery.SubjectOf(line.Content()); line.IsErased() || r.erased[name].isAbout(subject) {
+				subjects[delivery.Subject{Topic: name, Partition: line.Partition, Offset: record.Offset(line.Offset)}] = true
+			}
+			return nil
+		})
+	}
+	return err
+}
+
+func (e *laterErasures) isAbout(subject delivery.Subject) bool {
+	subject.Queue = ""
+	return e.subjects[subject]
+}
+
+// eraseLater redacts a line if it was erased later. For an event, it returns the version before which its
+// stream is then erased, or 0.
+func (r *Reader) eraseLater(topic *meta.Topic, line *recordline.Record) (before int64, err error) {
+	later := r.erased[topic.Name]
+	if later == nil {
+		return 0, nil
+	}
+	content, isErased := line.Content(), false
+	if line.Key == nil {
+		isErased = later.records[copies.ErasedRecord{Partition: line.Partition, Offset: line.Offset, Timestamp: line.Timestamp}]
+	} else if len(later.streams) > 0 {
+		if before = later.streams[copies.HashKey(line.Key)]; before > 0 {
+			isErased, before, err = r.isBefore(topic, line, before)
+		}
+	}
+	if isErased {
+		erasure.Redact(content)
+	} else if len(later.subjects) > 0 {
+		if subject, isLetter := delivery.SubjectOf(content); isLetter && later.isAbout(subject) {
+			delivery.RedactLetter(content, false)
+		}
+	}
+	line.Key, line.Value, line.Headers = content.Key, content.Value, content.Headers
+	return before, err
+}
+
+// isBefore reports whether an event has a version below another, and limits that one to the stream's end. Before
+// a conversion is complete, nothing tells which versions the records of a key will get, so all of them count.
+func (r *Reader) isBefore(topic *meta.Topic, line *recordline.Record, before int64) (is bool, limited int64, _ error) {
+	if !topic.Options.EventStore {
+		return true, 0, nil
+	}
+	p, err := r.broker.PartitionOf(topic, line.Partition)
+	if err != nil {
+		return false, 0, err
+	}
+	newest, err := r.index.Versions(p.ID(), line.Key, -1, 1, true)
+	if err != nil || len(newest) == 0 || newest[0].Offset < record.Offset(line.Offset) {
+		return true, 0, err
+	}
+	version, _, err := p.PlaceInStream(line.Key, record.Offset(line.Offset))
+	return version < before, min(before, newest[0].Version+1), err
+}
