@@ -58,7 +58,7 @@ func newRoot(t terminal) *cobra.Command {
 gateway services on a Stela event log. A service with a private database
 rebuilds it from the log if you delete it.
 
-Every flag can also be set in the environment (--data is SHOP_DATA) or in the
+Most flags can also be set in the environment (--data is SHOP_DATA) or in the
 YAML file given by --config. The command line overrides the environment, and the
 environment overrides the file.`,
 		Example: `  stela serve &                          a log on this machine

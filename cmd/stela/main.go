@@ -4,7 +4,7 @@
 // Started under the name of one of Kafka's scripts, it is that script.
 //
 // This package only assembles the program. Each group of commands is a package
-// in cmd/internal whose name ends in "cmd". Every flag can also be set by an
+// in cmd/internal whose name ends in "cmd". Most flags can also be set by an
 // environment variable or in the YAML file that --config names;
 // command.ApplySettings says which one wins.
 //
