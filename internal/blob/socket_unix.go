@@ -3,9 +3,8 @@
 package blob
 
 import (
+	"runtime"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // maxUnsentBytes does not limit the bytes that are on their way, so it costs a fast link nothing.
@@ -14,7 +13,11 @@ const maxUnsentBytes = 128 << 10
 // limitUnsent keeps the kernel from taking megabytes of an upload at once. While a slow link drained
 // them, the upload would seem to stand still.
 func limitUnsent(_, _ string, conn syscall.RawConn) error {
+	option := 0x19 // TCP_NOTSENT_LOWAT, which package syscall lacks
+	if runtime.GOOS == "darwin" {
+		option = 0x201
+	}
 	return conn.Control(func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes) // Some sandboxes lack the option.
+		_ = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, option, maxUnsentBytes) // Some sandboxes lack the option.
 	})
 }
