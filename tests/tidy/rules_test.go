@@ -46,7 +46,7 @@ var layers = map[string][]string{
 	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams", "server/tags"},
 	"server/browse":       {"log/record", "server/apierr", "server/subscription"},
 	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
-	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
+	"server/backup":       {"log", "log/index", "log/record", "replication", "server/access", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
 	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/copies", "server/delivery", "server/erasure", "server/layout", "server/meta", "server/producers", "server/recovery", "server/subscription", "server/tier"},
 	"server/copies":       {"log/record", "server/streams"},
