@@ -36,7 +36,7 @@ var layers = map[string][]string{
 	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/tags", "server/transaction"},
 	"server/recovery": {
 		"log/index", "log/record", "log/segment", "replication",
-		"server/cleaner", "server/delivery", "server/group", "server/layout", "server/meta", "server/producers", "server/restore",
+		"server/access", "server/cleaner", "server/delivery", "server/group", "server/layout", "server/meta", "server/producers", "server/restore",
 		"server/streams", "server/transaction",
 	},
 	"server/eventstore": {
