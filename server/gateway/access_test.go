@@ -211,8 +211,8 @@ var routeAccesses = map[string]routeAccess{
 	"DELETE /v1/topics/{topic}/streams/{stream}":                  {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
 	"GET /v1/topics/{topic}/erasures":                             {target: "/v1/topics/orders/erasures", topic: "orders", operation: kadm.OpDescribe},
 	"GET /v1/topics/{topic}/streams/{stream}/erasure":             {target: "/v1/topics/orders/streams/1/erasure", topic: "orders", operation: kadm.OpDescribe},
-	"DELETE /v1/topics/{topic}/records/{partition}/{offset}":      {target: "/v1/topics/orders/records/0/0", topic: "orders", operation: kadm.OpDelete},
-	"GET /v1/topics/{topic}/records/{partition}/{offset}/erasure": {target: "/v1/topics/orders/records/0/0/erasure", topic: "orders", operation: kadm.OpDescribe},
+	"DELETE /v1/topics/{topic}/records/{partition}/{offset}":      {target: "/v1/topics/orders/records/0/0", topic: "orders", operation: kadm.OpDelete, status: 409},
+	"GET /v1/topics/{topic}/records/{partition}/{offset}/erasure": {target: "/v1/topics/orders/records/0/0/erasure", topic: "orders", operation: kadm.OpDescribe, status: 404},
 	"POST /v1/topics/{topic}/append": {
 		target: "/v1/topics/orders/append", body: `{"events":[` + tagged("e0", "1", "order.placed", "") + `]}`, topic: "orders", operation: kadm.OpWrite,
 	},
