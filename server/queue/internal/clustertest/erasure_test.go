@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/tests/testtier"
 )
 
@@ -207,4 +208,47 @@ func TestErasureReachesColdLettersAndRecordsWithoutKeys(t *testing.T) {
 			f.t.Error("the other record is gone")
 		}
 	}, tier.Configure)
+}
+
+func TestErasureOfLettersSurvivesRestarts(t *testing.T) {
+	withErasures(t, 3, nil, func(f *erasing) {
+		f.convert()
+		for i, after := range []time.Duration{150 * time.Millisecond, 450 * time.Millisecond, 900 * time.Millisecond, 1500 * time.Millisecond} {
+			value := fmt.Sprint(i, "@example")
+			f.fail(value)
+			f.letters()
+			stream := f.client.Stream(topic, value[:1])
+			_, err := stream.Erase(f.t.Context(), client.ExpectAny, client.End)
+			f.check(err)
+			time.Sleep(after)
+			f.StopAll()
+			f.StartAll()
+			f.check(stream.AwaitErasure(f.t.Context(), nil))
+			f.wantOnDisks(value, false)
+			f.acknowledge(client.Outcomes{Accept: f.expect(`{"before":1,"erase":true}`)})
+		}
+	})
+}
+
+func TestErasureOfLettersWaitsForTheFeatureLevel(t *testing.T) {
+	level := uint32(meta.ErasedRecords) - 1
+	withErasures(t, 1, nil, func(f *erasing) {
+		f.convert()
+		f.fail("ada@example")
+		f.send("bob@example")
+		f.letters()
+		f.erase("b") // No letter is about it.
+		stream := f.client.Stream(topic, "a")
+		_, err := stream.Erase(f.t.Context(), client.ExpectAny, client.End)
+		f.check(err)
+		time.Sleep(time.Minute)
+		if status, err := stream.Erasure(f.t.Context()); err != nil || !strings.Contains(status.Detail, "--hold-feature-level") {
+			f.t.Fatalf("the erasure is %v, %v", status, err)
+		}
+		level = 0
+		f.StopAll()
+		f.StartAll()
+		f.check(stream.AwaitErasure(f.t.Context(), nil))
+		f.wantOnDisks("ada@", false)
+	}, func(c *server.Config) { c.HoldFeatureLevel = level })
 }
