@@ -49,7 +49,7 @@ PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueL
 PACKAGES = $(shell $(GO) list ./... | grep -vE '/tests/(charttest|crossing|endurance)$$')
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
-APART := ^Test(Chart|ChartExample|ChartValues|Crossings|Endurance)$$
+APART := ^Test(Chart|ChartExample|ChartValues|Crossings|ErasureByBytes|Endurance)$$
 
 # The files of browser tests to run, without .test.js.
 PAGES ?= *
@@ -196,7 +196,7 @@ cross: ## compile for every platform
 .PHONY: long
 long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(Regressions|RollingUpgrade|ServiceUpgrade|ChangeOverFromConditions|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings)$$' \
+		-run '^Test(Regressions|RollingUpgrade|ServiceUpgrade|ChangeOverFromConditions|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
 		./tests/simtest ./tests/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./tests/crossing
 
 .PHONY: smoke

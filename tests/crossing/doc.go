@@ -10,4 +10,6 @@
 //	write 7 8 9    the holders continue, and report what they get
 //
 // The records 0, 2, 4 and 5 have the key a, and the others the key b.
+//
+// TestErasureByBytes crosses erasure with each path that copies an event, and searches for what is left.
 package crossing
