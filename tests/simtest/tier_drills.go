@@ -402,5 +402,28 @@ func (d *drillRun) eraseDuringUpload(ctx context.Context) error {
 		return err
 	}
 	<-released
-	return p.check(ctx, d.run)
+	if err := p.check(ctx, d.run); err != nil {
+		return err
+	}
+	return d.eraseAfterDeletion(ctx)
+}
+
+// eraseAfterDeletion erases an event that has a cold copy in a topic that was deleted just before.
+func (d *drillRun) eraseAfterDeletion(ctx context.Context) error {
+	const original = "original"
+	p, w := &person{stream: "copied"}, d.run.work
+	err := errors.Join(p.write(ctx, w, "first"), p.write(ctx, w, "second"), w.withKafka(func(c *kgo.Client) error {
+		admin := kadm.NewClient(c)
+		_, err := admin.CreateTopic(ctx, 1, -1, w.tieredForAdmin(nil), original)
+		if err == nil {
+			err = c.ProduceSync(ctx, &kgo.Record{Topic: original, Value: []byte(p.secret() + p.secret())}).FirstErr()
+		}
+		time.Sleep(coldWithin)
+		_, failure := admin.DeleteTopic(ctx, original)
+		return errors.Join(err, failure)
+	}, kgo.ProducerBatchCompression(kgo.NoCompression())))
+	if err != nil {
+		return err
+	}
+	return p.eraseNow(ctx, d.run, true)
 }
