@@ -11,14 +11,18 @@ import (
 	"github.com/stela-db/stela/client"
 )
 
-// restartDuringDelay kills all nodes after a queue has passed a delayed job. The workload's delays are so
-// short that they rarely outlast an election.
+// restartDuringDelay kills all nodes after a queue has passed a delayed job, and again while the queue is
+// deleted. The workload's delays are so short that they rarely outlast an election.
 func (d *drillRun) restartDuringDelay(ctx context.Context) error {
 	const name = "delayed"
 	c := d.run.work.stela()
 	defer c.Close()
 	err := c.CreateTopics(ctx, client.Topic{Name: name, Partitions: 1})
-	_, failure := c.Queue(name).Declare(ctx, client.QueueConfig{Topics: []string{name}, Configs: map[string]string{"share.delays.enable": "true"}})
+	declare := func(ctx context.Context) error {
+		_, err := c.Queue(name).Declare(ctx, client.QueueConfig{Topics: []string{name}, Configs: map[string]string{"share.delays.enable": "true"}})
+		return err
+	}
+	failure := declare(ctx)
 	due := time.Now().Add(2 * time.Minute)
 	if err := errors.Join(err, failure, d.run.work.withKafka(func(c *kgo.Client) error {
 		delay := []kgo.RecordHeader{{Key: "deliver-at", Value: fmt.Append(nil, due.UnixMilli())}}
@@ -32,7 +36,17 @@ func (d *drillRun) restartDuringDelay(ctx context.Context) error {
 		return err
 	}
 	d.killAll()
-	if err := errors.Join(d.settle(ctx), k.acceptOnly(ctx, 0)); err != nil {
+	remove := func(ctx context.Context) error {
+		if err := c.Queue(name).Delete(ctx); !client.IsUnknownQueue(err) { // An earlier attempt may have deleted it.
+			return err
+		}
+		return nil
+	}
+	if err := errors.Join(d.settle(ctx), retryCall(ctx, remove)); err != nil {
+		return err
+	}
+	d.killAll()
+	if err := errors.Join(d.settle(ctx), retryCall(ctx, declare), k.acceptOnly(ctx, 0)); err != nil {
 		return err
 	}
 	if early := time.Until(due); early > clockError {
