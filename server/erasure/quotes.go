@@ -9,7 +9,7 @@ import (
 
 // quotes are the dead letters about a shard's records that this node is storing.
 type quotes struct {
-	mu   sync.Mutex
+	mu   sync.Mutex             // guards open
 	open map[chan struct{}]bool // each is closed when its letters are stored
 }
 
