@@ -29,13 +29,31 @@ func TestContentRepeats(t *testing.T) {
 		{"", `{"to":[` + secret + `],"n":1}`, `{"to":[` + again + `],"n":1}`, true},
 		{"", `{"to":` + secret + `,"n":1}`, `{"to":` + again + `,"n":2}`, false},
 		{"", `{"to":` + secret + `}`, `{"to":{"$forgotten":true}}`, true},
-		{"", `{"shipTo":` + secret + `,"requestHash":"a"}`, `{"shipTo":` + again + `,"requestHash":"b"}`, true},
-		{"", `{"shipTo":"x","requestHash":"a"}`, `{"shipTo":"x","requestHash":"b"}`, false},
 		{structuredEvent, `{"id":"1","type":"t","data":{"a":1}}`, `{"a":1}`, true},
 		{structuredEvent, `{"id":"1","type":"other","data":{"a":1}}`, `{"a":1}`, false},
 	} {
 		if got := content("", test.sent).Repeats(content(test.storedType, test.stored), false); got != test.want {
 			t.Errorf("%s repeats %s: %t", test.sent, test.stored, got)
+		}
+	}
+}
+
+func TestCommandsOfAnOlderShopRepeatWithOtherData(t *testing.T) {
+	content := func(source, eventType, value string) Content {
+		headers := []record.Header{{Key: []byte(HeaderSource), Value: []byte(source)}, {Key: []byte(headerType), Value: []byte(eventType)}}
+		return ContentOf(&record.Record{Headers: headers, Value: []byte(value)})
+	}
+	for _, test := range []struct {
+		source, eventType string
+		want              bool
+	}{
+		{"/services/gateway", "order.submitted", true},
+		{"/services/gateway", "order.cancel", true},
+		{"/services/gateway", "order.paid", false},
+		{"/me", "order.cancel", false},
+	} {
+		if got := content(test.source, test.eventType, "1").Repeats(content(test.source, test.eventType, "2"), false); got != test.want {
+			t.Errorf("%+v: got %t", test, got)
 		}
 	}
 }

@@ -90,19 +90,19 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 		response.Duplicate = true
 		return r.JSON(http.StatusOK, response)
 	}
-	wire, err := g.encode(r, id, event.StepID(event.Gateway, "cancel", id), request)
-	if err != nil {
-		return err
-	}
-	expected := client.ExpectNone
+	expected, eventID := client.ExpectNone, event.StepID(event.Gateway, "cancel", id)
 	for _, e := range events {
-		if _, response.Duplicate = e.Data.(event.OrderCancel); response.Duplicate {
-			wire.ID = e.ID // The log then responds with the position of that event.
+		if stored, ok := e.Data.(event.OrderCancel); ok {
+			response.Duplicate, eventID, request = true, e.ID, stored // The log then responds with the position of that event.
 			break
 		}
 		if e.Topic == event.OrderCommands {
 			expected = client.Expected(e.Version)
 		}
+	}
+	wire, err := g.encode(r, id, eventID, request)
+	if err != nil {
+		return err
 	}
 	appended, err := g.appendCommand(ctx, id, expected, wire)
 	if err != nil {
