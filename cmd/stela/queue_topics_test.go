@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +45,18 @@ func TestGivenUpMessagesStandOut(t *testing.T) {
 	s.expect(0, "", "queue receive dropping -n 1 --reject")
 	s.await("queue list", "queue keeping has given up messages, which wait as dead letters (1)")
 	s.expect(0, "", "queue list", "dropping jobs 0 0 0 - - 1", "queue dropping has given up messages (1)")
+}
+
+func TestPeekListsOnlyCommittedJobs(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	transact(t, s, "jobs")
+	s.expect(0, "", "queue create careful -t jobs")
+	s.expect(0, "", "queue create eager -t jobs -c share.isolation.level=read_uncommitted")
+	if listed := s.expect(0, "", "queue peek careful", "committed", "plain"); strings.Contains(listed, "aborted") || strings.Contains(listed, "open") {
+		t.Errorf("the queue lists jobs that are not committed:\n%s", listed)
+	}
+	s.expect(0, "", "queue peek careful --limit 1", "committed")
+	s.expect(0, "", "queue peek eager", "aborted", "committed", "open", "plain")
 }
 
 func TestExistingTopicsNeedNoCreate(t *testing.T) {

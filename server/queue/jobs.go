@@ -91,9 +91,16 @@ func (s *Service) readJobs(ctx context.Context, g *meta.Group, l *listing, visit
 		ranges[i] = l.found[i].Range
 	}
 	rest, areLetters := l.found, !g.Consumes(l.partition.Topic().ID)
-	return s.readRanges(ctx, l.partition, ranges, func(e *subscription.Event, failures int32) bool {
+	var failure error
+	err := s.readRanges(ctx, l.partition, ranges, func(e *subscription.Event, failures int32) bool {
 		rest = rest[slices.IndexFunc(rest, func(u delivery.Unsettled) bool { return u.Last >= e.Offset }):]
 		job := Job{e, rest[0].Stage, failures, rest[0].Due, nil}
+		if e.Transactional && g.Options.ReadCommitted && !areLetters && job.Stage == delivery.StageReady && failures == 0 {
+			var outcome string
+			if outcome, failure = l.partition.TransactionOutcome(e.Producer, e.Offset); outcome != "committed" || failure != nil {
+				return failure == nil
+			}
+		}
 		if letter := (record.Record{Headers: e.Headers}); areLetters {
 			text, _ := letter.Header(delivery.HeaderDeliveries)
 			count, _ := strconv.ParseInt(string(text), 10, 32) // Any producer may have written the record.
@@ -111,6 +118,7 @@ func (s *Service) readJobs(ctx context.Context, g *meta.Group, l *listing, visit
 		}
 		return visit(job)
 	})
+	return cmp.Or(err, failure)
 }
 
 // dueTime returns the time in a record's header, or 0. A malformed header delays nothing.
