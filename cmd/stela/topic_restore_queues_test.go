@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -46,4 +47,28 @@ func TestTopicRestoreRepeatsNoFinishedJob(t *testing.T) {
 	s.expect(0, "", "topic delete jobs")
 	s.expect(0, "", restore+" --with-groups=false", "imported 4")
 	s.expect(1, "", "queue receive workers -t jobs -n 1", "does not consume")
+}
+
+func TestTopicRestoreNamesThePermissionsForQueues(t *testing.T) {
+	s, location := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) { c.Auth = server.AuthOptional })), t.TempDir()
+	password := s.write("password", "secret")
+	restore := "topic restore jobs --as jobs --from " + location + " --user ops --password-file " + password
+	s.expect(0, "", "user set ops --new-password "+password)
+	s.expect(0, "", "topic create jobs -p 1")
+	s.expect(0, "", "queue create workers -t jobs")
+	s.expect(0, "done\nopen\n", "produce jobs")
+	s.expect(0, "", "queue receive workers -n 1")
+	s.expect(0, "", "backup create "+location)
+	s.expect(0, "", "queue delete workers")
+	s.expect(0, "", "topic delete jobs dlq.workers")
+
+	s.expect(0, "", "acl allow ops read write create alter-configs --topic jobs")
+	s.expect(0, "", "acl allow ops read create --topic dlq.workers")
+	s.expect(0, "", "acl allow ops read --group workers")
+	s.expect(1, "", restore, `needs DescribeConfigs on group "workers"`)
+	s.expect(0, "", "acl allow ops describe-configs --group workers")
+	s.expect(1, "", restore, `needs AlterConfigs on group "workers"`)
+	s.expect(0, "", "acl allow ops alter-configs --group workers")
+	s.expect(0, "", restore, "groups and queues workers")
+	s.expect(0, "", "queue receive workers -n 1", "open")
 }

@@ -23,7 +23,7 @@ func (g *groupCopy) copyConfigs(ctx context.Context, l *Link, topics *survey, so
 	}
 	want, err := placed.QueueConfigs(ctx, l.source.kafka, g.name)
 	if err != nil {
-		return fmt.Errorf("describe its configs in the source, which needs DescribeConfigs on the group: %w", err)
+		return fmt.Errorf("describe its configs in the source: %w", err)
 	}
 	if maps.Equal(want, g.configs) && !isNew {
 		return nil

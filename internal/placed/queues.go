@@ -96,7 +96,7 @@ func QueueConfigs(ctx context.Context, kafka *kgo.Client, queue string) (map[str
 			}
 		}
 	}
-	return configs, err
+	return configs, namePermission(err, "DescribeConfigs", queue)
 }
 
 // ConfigureQueue sets and removes configs of a queue. With createsTopic, it first creates the dead-letter
@@ -122,6 +122,14 @@ func ConfigureQueue(ctx context.Context, kafka *kgo.Client, queue string, set ma
 	}
 	for _, r := range response.Resources {
 		err = cmp.Or(err, responseError(r.ErrorCode, r.ErrorMessage))
+	}
+	return namePermission(err, "AlterConfigs", queue)
+}
+
+// namePermission says what a denied request needs, because Kafka's protocol does not.
+func namePermission(err error, operation, queue string) error {
+	if errors.Is(err, kerr.GroupAuthorizationFailed) {
+		return fmt.Errorf("the user needs %s on group %q: %w", operation, queue, err)
 	}
 	return err
 }
