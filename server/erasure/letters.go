@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/delivery"
@@ -21,6 +22,9 @@ import (
 
 // lettersPerCall bounds the erasures that one entry starts.
 const lettersPerCall = 1000
+
+// lettersDetail precedes the status of the letters that an erasure waits for.
+const lettersDetail = "erasing dead letters: "
 
 var errLettersWait = errors.New("dead letters quote the events, and erasing them has to wait until every node runs this release without --hold-feature-level")
 
@@ -96,8 +100,8 @@ func (l *leader) awaitLetters(ctx context.Context, found *foundLetters) (waitsFo
 			if err != nil {
 				return "", fmt.Errorf("erase dead letters: %w", err)
 			}
-			if !status.Done {
-				pending, waitsFor = append(pending, part...), "erasing dead letters: "+status.Detail
+			if !status.Done { // A letter in this shard reports what the last round has found here.
+				pending, waitsFor = append(pending, part...), lettersDetail+strings.TrimPrefix(status.Detail, lettersDetail)
 			}
 		}
 		if found.left[id] = pending; pending == nil {

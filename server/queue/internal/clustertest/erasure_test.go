@@ -81,7 +81,11 @@ func (f *erasing) erase(key string) client.Erasure {
 	stream := f.client.Stream(topic, key)
 	_, err := stream.Erase(f.t.Context(), client.ExpectAny, client.End)
 	f.check(err)
-	f.check(stream.AwaitErasure(f.t.Context(), nil))
+	f.check(stream.AwaitErasure(f.t.Context(), func(e client.Erasure) {
+		if strings.Count(e.Detail, "erasing dead letters") > 1 {
+			f.t.Errorf("the status repeats itself: %s", e.Detail)
+		}
+	}))
 	status, err := stream.Erasure(f.t.Context())
 	f.check(err)
 	return status
