@@ -30,6 +30,7 @@ func (n *node) reject(topic, queue, receipt, reason string) {
 func TestLettersCopyEventsOnlyOnRequest(t *testing.T) {
 	withNode(t, func(n *node) {
 		const asks = `"configs":{"errors.deadletterqueue.copy.record.enable":true}`
+		const asksForEvents = `"configs":{"errors.deadletterqueue.copy.erasable.enable":true}`
 		for _, test := range []struct {
 			name, first, second string
 			converts, copies    bool
@@ -39,6 +40,9 @@ func TestLettersCopyEventsOnlyOnRequest(t *testing.T) {
 			{name: "converted", first: `,"deadLetters":"dlq.converted"`, converts: true},
 			{name: "asked", first: `,` + asks, copies: true},
 			{name: "later", second: `{` + asks + `}`, copies: true},
+			{name: "events", first: `,` + asksForEvents, copies: true},
+			{name: "events-later", second: `{` + asksForEvents + `}`, copies: true},
+			{name: "declined", first: `,"configs":{"errors.deadletterqueue.copy.record.enable":false}`, second: `{` + asksForEvents + `}`},
 		} {
 			n.createTopic(test.name, 1, nil)
 			convert := func() { n.call(200, "PATCH", "/v1/topics/"+test.name, `{"configs":{"eventstore.enable":true}}`) }

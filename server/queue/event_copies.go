@@ -7,12 +7,19 @@ import (
 	"github.com/stela-db/stela/server/meta"
 )
 
-// NoteCopiesOfEvents makes a client's own request for copies include the events, if the queue has an
-// event store. It must precede the defaults, because copies that the node turns on never include events.
+// NoteCopiesOfEvents completes a client's own request for copies, if the queue has an event store: that takes
+// two configs, and either one asks for both. It must precede the defaults, because copies that the node turns
+// on never include events.
 func (d *Declaration) NoteCopiesOfEvents(view *meta.View) {
-	asks := d.Configs[meta.KeyDeadLetterCopy] != nil && strings.EqualFold(d.Value(meta.KeyDeadLetterCopy), "true")
 	hasEvents := slices.ContainsFunc(slices.Concat(d.Topics, view.TopicsOf(d.Before)), func(t *meta.Topic) bool { return t.Options.EventStore })
-	if asks && hasEvents && d.isOpen(meta.KeyCopyErasable) && view.Supports(meta.SelectiveCopies) {
+	if !hasEvents || !view.Supports(meta.SelectiveCopies) {
+		return
+	}
+	asks := func(name string) bool { return d.Configs[name] != nil && strings.EqualFold(d.Value(name), "true") }
+	switch {
+	case asks(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable):
 		d.Configs[meta.KeyCopyErasable] = new("true")
+	case asks(meta.KeyCopyErasable) && d.isOpen(meta.KeyDeadLetterCopy):
+		d.Configs[meta.KeyDeadLetterCopy] = new("true")
 	}
 }
