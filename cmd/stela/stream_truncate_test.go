@@ -1,8 +1,16 @@
 package main
 
 import (
+	"bytes"
+	"io"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestStreamTruncateAndErase(t *testing.T) {
@@ -36,8 +44,38 @@ func TestStreamTruncateAndErase(t *testing.T) {
 	checkCommandFails(t, args("stream read t k --from 0 --backward"), "--from 1")
 
 	want("stream erase t k --before end --no-wait", "1001 1001", 2)
-	want("stream erase t k --before end", "1001 1001 done", 2)
+	want("stream erase t k --before 1001", "1001 1001 done", 2)
 	want("stream erase t k --wait-only", "1001 done", 2)
 	checkCommandFails(t, args("stream truncate t k --before 1002 -e 99"), "truncate t stream")
 	want("stream read t k", `"erase":true`, 2)
+}
+
+func TestRepeatedErasureRemovesWhatWasDeletedSince(t *testing.T) {
+	var disk vfs.FS
+	s := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) { disk = c.Storage }))
+	isOnDisk := func() bool {
+		names, _ := disk.List("data/log") // The first search fails if this does.
+		return slices.ContainsFunc(names, func(name string) bool {
+			f, err := disk.Open("data/log/" + name)
+			if err != nil { // The node may remove a segment at any time.
+				return false
+			}
+			defer f.Close()
+			b, _ := io.ReadAll(f)
+			return bytes.Contains(b, []byte("ada@example"))
+		})
+	}
+	s.expect(0, "", "topic create people copy -p 1 -c eventstore.enable=true")
+	s.expect(0, "ada:ada@example\n", "produce -k : people")
+	s.expect(0, "ada:ada@example\n", "produce -k : copy")
+	s.expect(0, "", "stream erase people ada --before end", "1 1 done")
+	if !isOnDisk() {
+		t.Fatal("the search does not find the copy")
+	}
+	s.expect(0, "", "topic delete copy")
+	s.expect(0, "", "stream erase people ada --before end", "done")
+	if isOnDisk() {
+		t.Error("the repeated erasure is done, but the deleted copy is on the disk")
+	}
+	s.expect(0, "", "stream erase people ada --before 1", "has started none")
 }

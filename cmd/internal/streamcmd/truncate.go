@@ -100,11 +100,12 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	truncate := stream.Truncate
+	var result client.TruncateResult
 	if c.erase {
-		truncate = stream.Erase
+		result, err = c.startErasure(limited, stream, expected, before)
+	} else {
+		result, err = stream.Truncate(limited, expected, before)
 	}
-	result, err := truncate(limited, expected, before)
 	switch {
 	case errors.Is(err, client.ErrStreamNotFound) && c.erase && key == "":
 		return command.WithHint(err, "erase a record without a key with 'stela stream erase-record'")
@@ -127,6 +128,28 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
 	t.Add(result.Start, result.Version, status.String())
 	return c.Print(truncatedStream{result, &status}, t)
+}
+
+// startErasure goes through all steps again if the whole stream is erased already. People repeat the command
+// after they have deleted a copy, and the earlier erasure's "done" says nothing about that.
+func (c *streamTruncate) startErasure(ctx context.Context, stream *client.Stream, expected client.Expected, before int64) (client.TruncateResult, error) {
+	earlier, err := stream.Erasure(ctx)
+	if err != nil && ctx.Err() != nil { // Erase explains the other failures.
+		return client.TruncateResult{}, err
+	}
+	result, err := stream.Erase(ctx, expected, before)
+	erased := before
+	if before == client.End {
+		erased = result.Start
+	}
+	switch {
+	case err != nil || !earlier.Done() || erased > earlier.Before:
+	case before == client.End && expected == client.ExpectAny:
+		return stream.Erase(ctx, expected, result.Version+1) // This erases the marker.
+	default:
+		fmt.Fprintln(c.Err, cli.NoteLine("an earlier erasure has removed these events, so this command has started none"))
+	}
+	return result, err
 }
 
 // losses says how many events the command affects. A user may have Delete without Read, so it never fails.
