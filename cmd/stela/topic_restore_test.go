@@ -68,6 +68,11 @@ func TestRestoreNamesErasuresThatItCannotApply(t *testing.T) {
 	s.expect(0, "", "stream erase recreated ada --before end --no-wait")
 	s.expect(0, "", "backup create "+location)
 
+	for _, topic := range []string{"converted", "recreated"} { // The cluster knows these erasures, so they are repeated.
+		s.expect(0, "", "topic restore "+topic+" --as again-"+topic+from)
+		s.wantOnly("again-" + topic)
+	}
+	s.expect(0, "", "topic delete recreated again-recreated")
 	s.expect(1, "", "topic restore recreated"+from, "--with-erased")
 	s.expect(0, "", "topic restore other"+from)
 	restore := "restore --data " + t.TempDir() + from

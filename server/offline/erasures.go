@@ -58,6 +58,12 @@ func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Store
 	return r.findErasedSubjects(ctx, name, ask)
 }
 
+// Redacts reports whether RepeatErasures has made Export redact the versions of a stream below before.
+func (r *Reader) Redacts(topic string, key []byte, before int64) bool {
+	later := r.erased[topic]
+	return later != nil && later.streams[copies.HashKey(key)] >= before
+}
+
 func (r *Reader) findErasedSubjects(ctx context.Context, letters string, ask func(Stored) (*copies.Erasures, error)) error {
 	topics, subjects := map[string]bool{}, r.erased[letters].subjects
 	_, err := r.Export(ctx, letters, func(line *recordline.Record) error {

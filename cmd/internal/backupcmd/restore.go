@@ -83,7 +83,7 @@ take-over is refused while they have a leader. Leave the flag out for a drill.
 				return command.Usagef("--node is %d; a node's number is 1 or more", config.Node)
 			}
 			request.Getenv, request.Progress = g.Getenv, g.Err
-			config.Unerased = OnUnerased(g, cmd, "")
+			config.Unerased = OnUnerased(g, cmd)
 			if takeOver {
 				config.TakeOver = &server.TakeOver{Certs: g.Certs, SkipUnresolved: skipUnresolved}
 			}

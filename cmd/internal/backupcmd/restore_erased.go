@@ -25,14 +25,14 @@ func WithErased(cmd *cobra.Command) bool {
 	return allowed
 }
 
-// OnUnerased keeps a restore from bringing erased events back unnoticed. only names a topic, or is "" for all.
-func OnUnerased(g *cli.Globals, cmd *cobra.Command, only string) *func(topic string, e backup.Erasure) error {
+// OnUnerased keeps a restore from bringing erased events back unnoticed.
+func OnUnerased(g *cli.Globals, cmd *cobra.Command) *func(topic string, e backup.Erasure) error {
 	allowed, listed := WithErased(cmd), map[string]bool{}
 	return new(func(topic string, e backup.Erasure) error {
 		stream := fmt.Sprintf("stream %q of topic %s before version %d", e.Key, topic, e.Before)
 		later := cmp.Or(e.Name, "of unknown name")
 		switch {
-		case only != "" && topic != only || listed[stream+" "+later]:
+		case listed[stream+" "+later]:
 		case allowed:
 			listed[stream+" "+later] = true
 			fmt.Fprintf(g.Err, "warning: only if the later topic %s was converted or copied from this one, erase %s; an ordinary topic must be converted first\n", later, stream)

@@ -30,6 +30,7 @@ type topicRestore struct {
 
 	namesGroups bool // --with-groups is given, with either value.
 	withErased  bool
+	onUnerased  func(topic string, e backup.Erasure) error
 }
 
 func newTopicRestore(g *cli.Globals) *cobra.Command {
@@ -64,7 +65,7 @@ consumer groups and queues continue where they were at that point.
 				return backupcmd.EmptyAt()
 			}
 			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
-			c.from.Unerased, c.KeepVersions = backupcmd.OnUnerased(g, cmd, args[0]), true
+			c.onUnerased, c.KeepVersions = *backupcmd.OnUnerased(g, cmd), true
 			c.namesGroups, c.withErased = cmd.Flag("with-groups").Changed, backupcmd.WithErased(cmd)
 			return cli.NeedsOnTopic(c.restoreTopic(cmd.Context(), args[0]), cli.ImportOperations, c.Topic)
 		},
@@ -85,6 +86,14 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	if err != nil {
 		return err
 	}
+	// The cluster usually knows the erasures that the backup cannot apply, so those count only after it was asked.
+	var unapplied []backup.Erasure
+	c.from.Unerased = new(func(topic string, e backup.Erasure) error {
+		if topic == name {
+			unapplied = append(unapplied, e)
+		}
+		return nil
+	})
 	files, backedUp, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
 	if err != nil {
 		return err
@@ -97,6 +106,14 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	defer func() { err = cmp.Or(err, restored.Close()) }()
 	if err := c.repeatErasures(ctx, restored, name, backedUp.Cluster); err != nil {
 		return err
+	}
+	for _, e := range unapplied {
+		if restored.Redacts(name, e.Key, e.Before) {
+			continue
+		}
+		if err := c.onUnerased(name, e); err != nil {
+			return err
+		}
 	}
 	c.Source = func(ctx context.Context, visit func(*recordline.Record) error) (*recordline.Topic, error) {
 		return restored.Export(ctx, name, visit)
