@@ -78,7 +78,9 @@ func TestTokenWithoutTheProvidersKeys(t *testing.T) {
 		if records := n.refusals(); !slices.ContainsFunc(records, func(r string) bool { return strings.Contains(r, "Authenticate mallory") }) {
 			n.t.Errorf("the audit log has %q", records)
 		}
-	}, func(c *server.Config) { c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name} })
+	}, func(c *server.Config) {
+		c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthIssuer: "https://login.example.com", meta.KeyOAuthAudience: "stela"}
+	})
 }
 
 func TestCertificateWithoutAName(t *testing.T) {

@@ -177,7 +177,7 @@ func TestSeveralListeners(t *testing.T) {
 		{Name: "outside", Bind: outside, Advertised: "kafka.example.com:19092"},
 		{Name: "everywhere", Bind: "0.0.0.0:0"},
 	}
-	addresses := nodeAddresses(t, func(c *server.Config) { c.Kafka = listeners })
+	addresses := nodeAddresses(t, func(c *server.Config) { c.Kafka, c.Insecure = listeners, true })
 	_, port, err := net.SplitHostPort(addresses["everywhere"])
 	if err != nil {
 		t.Fatal(err)

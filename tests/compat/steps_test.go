@@ -29,7 +29,7 @@ func requireUpgradeSteps(t *testing.T, broken map[string]string) {
 // withoutSteps returns the broken names that no code span of the steps mentions. The step for a command,
 // a package or a type also covers its parts.
 func withoutSteps(broken map[string]string, steps string) []string {
-	spans := strings.Join(regexp.MustCompile("`[^`]+`").FindAllString(steps, -1), "")
+	spans := strings.Join(regexp.MustCompile("`[^`\n]+`").FindAllString(steps, -1), "")
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(broken)), func(name string) bool {
 		mention := regexp.MustCompile("[` ]" + regexp.QuoteMeta(spelling(name)) + "[` =(]")
 		return broken[owner(name)] != "" || mention.MatchString(spans)
@@ -64,7 +64,7 @@ func owner(name string) string {
 }
 
 func TestRemovalsNeedSteps(t *testing.T) {
-	const steps = "Replace `stela old` and `--keep=all`, `web.Dial(address)` and `shop_orders_total`, and not --force."
+	const steps = "```sh\nstela older\n```\nReplace `stela old` and `--keep=all`, `web.Dial(address)` and `shop_orders_total`, and not --force."
 	for name, hasStep := range map[string]bool{
 		"command stela old":            true,
 		"flag stela old --quiet":       true,

@@ -395,8 +395,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "backup: later erasures are not applied", file: "server/restore.go",
-		from:   "if topic != nil && (topic.ID",
-		to:     "if false && (topic.ID",
+		from:   "isSame := topic != nil && (topic.ID",
+		to:     "isSame := false && (topic.ID",
 		faults: "backups,kill", seeds: 8,
 	},
 	{
