@@ -16,6 +16,8 @@ func TestShopTopicsAreOrdinaryUntilConverted(t *testing.T) {
 		{line: "produce order-events -k :", stdin: "a:1\nb:2\na:3\n"},
 		{line: "stream read order-events a", fails: "stela topic alter"},
 		{line: "topic describe order-events --all -o json", out: []string{`"eventstore.enable": "false"`, `"retention.ms": "604800000"`}},
+		{line: "stream append order-events a --expect 1 -d 4", fails: "stela topic alter"},
+		{line: "topic alter order-events -c eventstore.enable=true", out: []string{"changed"}},
 		{line: "stream append order-events a --expect 1 -d 4", out: []string{"2-2"}},
 		{line: "topic describe order-events -o json", out: []string{`"eventstore.enable": "true"`, `"retention.ms": "-1"`}},
 		{line: "produce shipping-events -k :", stdin: "a:\"sent\"\n"},
