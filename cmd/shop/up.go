@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -185,10 +186,14 @@ func retryPing(ctx context.Context, ping func(context.Context) error, onWait fun
 	defer cancel()
 	ticker := time.NewTicker(pingInterval)
 	defer ticker.Stop()
+	var cause error
 	for attempt := 1; ; attempt++ {
 		err := ping(waiting)
 		if err == nil || ctx.Err() != nil {
 			return nil
+		}
+		if cause == nil || !command.IsTimeout(err) { // The deadline cuts off the last attempt, which would hide the cause.
+			cause = err
 		}
 		if attempt == 1 {
 			onWait()
@@ -198,7 +203,10 @@ func retryPing(ctx context.Context, ping func(context.Context) error, onWait fun
 			if ctx.Err() != nil {
 				return nil
 			}
-			return command.WithHint(err, "start the log with 'stela serve' or name its addresses with --brokers and --http")
+			if errors.As(cause, new(*kgo.ErrFirstReadEOF)) {
+				return command.WithHint(cause, "if the log is secured, name its certificates with --certs, and log in with its client.pem or --user")
+			}
+			return command.WithHint(cause, "start the log with 'stela serve' or name its addresses with --brokers and --http")
 		case <-ticker.C:
 		}
 	}
