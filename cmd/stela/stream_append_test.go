@@ -19,6 +19,8 @@ func TestAppendConvertsNoTopicWithRecords(t *testing.T) {
 			s.expect(1, "1", "stream append "+topic+" bob --http "+c.HTTP(node), "'stela topic alter "+topic+" -c eventstore.enable=true'")
 		}
 	}
+	// The clients' handle reads before it appends, so the node's response to a read must have the advice too.
+	s.expect(1, "", "stream read clicks bob", "'stela topic alter clicks -c eventstore.enable=true'")
 	s.expect(0, "", "topic alter clicks -c retention.ms=86400000")
 	s.expect(0, "1", "stream append unused bob", "0-0")
 }

@@ -122,7 +122,8 @@ func (s *Store) topic(name string) (*meta.Topic, error) {
 		return nil, fmt.Errorf("topic %q: %w", name, err)
 	}
 	if !topic.Options.EventStore {
-		return nil, fmt.Errorf("topic %q: %w", name, apierr.ErrNotEventStore)
+		return nil, fmt.Errorf("topic %q: %w; check its name, or convert it with 'stela topic alter %s -c eventstore.enable=true', "+
+			"which ends its retention and transactions for good", name, apierr.ErrNotEventStore, name)
 	}
 	return topic, nil
 }
