@@ -104,4 +104,18 @@ func TestMoreReplicasThanNodesAskOnATerminal(t *testing.T) {
 	if shown, status := s.onTerminal("topic create other -c min.insync.replicas=2", "", true); status != 0 {
 		t.Errorf("in a script: status %d\n%s", status, shown)
 	}
+	if shown, status := s.onTerminal("topic create third --dry-run -c min.insync.replicas=2", "", false); status != 0 || !strings.Contains(shown, "stops all writes") {
+		t.Errorf("a dry run: status %d\n%s", status, shown)
+	}
+}
+
+func TestKafkaScriptsWarnAboutMoreReplicasThanNodes(t *testing.T) {
+	c := testcluster.Embedded(t, 1)
+	s := shellAt(t, c)
+	for _, line := range []string{
+		"kafka-topics.sh --create --topic orders --config", "kafka-configs.sh --alter --topic orders --add-config",
+		"kafka-configs.sh --alter --broker-defaults --add-config",
+	} {
+		s.expect(0, "", line+" min.insync.replicas=2 --bootstrap-server "+c.Kafka(1), "WARN: min.insync.replicas=2 stops all writes")
+	}
 }

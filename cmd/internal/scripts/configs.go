@@ -306,7 +306,15 @@ func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set
 		return fmt.Errorf("alter configs: %w", err)
 	}
 	command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kind, e.name)
+	c.warnAboutReplicas(ctx, set)
 	return nil
+}
+
+// warnAboutReplicas follows a change of configs. It does not ask beforehand, because Kafka's scripts never do.
+func (c *call) warnAboutReplicas(ctx context.Context, set map[string]string) {
+	if warning, _ := command.ReplicasWarning(ctx, c.kafka, set); warning != "" { // The change has succeeded in any case.
+		fmt.Fprintln(c.err, "WARN:", warning)
+	}
 }
 
 var passwordConfig = regexp.MustCompile(`^(?:iterations=(-?\d+),)?password=(.*)$`)

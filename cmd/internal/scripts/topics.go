@@ -135,6 +135,7 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 	c.warnAboutAssignment()
 	if len(configs) > 0 {
 		command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kmsg.ConfigResourceTypeTopic, name)
+		c.warnAboutReplicas(ctx, configs)
 	}
 	return nil
 }

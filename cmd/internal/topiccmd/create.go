@@ -47,6 +47,7 @@ func (c *topicCreate) run(ctx context.Context, names []string) (err error) {
 		return err
 	}
 	defer cl.Close()
+	c.Yes = c.Yes || c.DryRun // A dry run saves nothing, so it only warns.
 	if err := ConfirmReplicas(ctx, c.Globals, cl, c.Configs); err != nil {
 		return err
 	}

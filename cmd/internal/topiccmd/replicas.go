@@ -12,20 +12,13 @@ import (
 )
 
 // ConfirmReplicas asks on a terminal before new configs demand more replicas than there are nodes, and
-// otherwise warns. The cluster accepts such a value, as Kafka does, because nodes may be added later.
+// otherwise warns.
 func ConfirmReplicas(ctx context.Context, g *cli.Globals, cl *kgo.Client, set map[string]string) error {
-	demanded := parseLimit(set["min.insync.replicas"])
-	if demanded <= 1 {
-		return nil
+	warning, err := command.ReplicasWarning(ctx, cl, set)
+	if warning == "" {
+		return err
 	}
-	nodes, err := command.NewAdmin(cl).ListBrokers(ctx)
-	if err != nil {
-		return fmt.Errorf("count the nodes: %w", err)
-	}
-	if demanded <= int64(len(nodes)) {
-		return nil
-	}
-	fmt.Fprintf(g.Err, "min.insync.replicas=%d stops all writes with acks=all until that many nodes run; the number of running nodes is %d\n", demanded, len(nodes))
+	fmt.Fprintln(g.Err, warning)
 	if g.Asks() && g.AskFor(ctx, "to save it anyway, type save", "save") != nil {
 		return errors.New("the command was not confirmed; nothing was changed")
 	}
