@@ -139,6 +139,9 @@ func newDeadLetters(p *topic) holder {
 		if redriven.Postponed > 0 {
 			got = strings.TrimSpace(fmt.Sprintf("%s %d postponed", got, redriven.Postponed))
 		}
+		if got == "" {
+			got = fmt.Sprint(redriven.Lost, " lost")
+		}
 		return got, errors.Join(declareErr, drainErr, redriveErr, err)
 	}
 	return h

@@ -51,7 +51,7 @@ var (
 		"service": "01236789", "divided": "01236789", "postgres": "136789", "export": "136789", "backup": "13",
 	}
 	recreated = outcomes{
-		"group": "789", "queue": "unknown queue", "dead letters": "2 postponed", "cursor": "status 400", "version": "conflict",
+		"group": "789", "queue": "unknown queue", "dead letters": "2 lost", "cursor": "status 400", "version": "conflict",
 		"service": "0123789 with a warning", "postgres": "exits, then 789", "export": "0123789 with --append",
 		"divided": "0123789 with a warning",
 	}
