@@ -88,8 +88,10 @@ const minResumedBytes = 16 << 10
 // GetRange implements Store. After a broken response, it asks only for the rest.
 func (b *bucket) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
 	err := checkKey(key)
-	for done, n := 0, 0; err == nil && done < len(buffer); done += n {
+	for done := 0; err == nil && done < len(buffer); {
+		var n int
 		n, err = b.getSome(ctx, key, offset+int64(done), buffer[done:])
+		done += n
 	}
 	return err
 }

@@ -38,15 +38,15 @@ func TestBackdatedRecordsStayAfterTheirWrite(t *testing.T) {
 					"retention.ms 120000 "+test.configs)
 				d.awaitLevel()
 				began := time.Now()
-				at := func(seconds time.Duration) { time.Sleep(time.Until(began.Add(seconds * time.Second))) }
-				for i := range time.Duration(3) {
+				at := func(seconds int) { time.Sleep(time.Until(began.Add(time.Duration(seconds) * time.Second))) }
+				for i := range 3 {
 					at(20 * i)
 					d.write(-week, "k", "old")
 				}
 				at(70)
 				test.meanwhile(d)
 				for gone := range record.Offset(4) {
-					at(115 + 20*time.Duration(gone))
+					at(115 + 20*int(gone))
 					d.wantStart(gone)
 				}
 			})

@@ -83,15 +83,15 @@ func (f *shortfall) err(queue string) error {
 	user := shell.Argument(strings.TrimPrefix(string(f.by.Client.Principal), "User:"))
 	var commands []string
 	for _, resource := range f.resources {
-		command := "'stela acl allow " + user
+		words := []string{"stela acl allow", user}
 		for _, o := range f.operations[resource] {
-			command += " " + aclOperations.Replace(strings.ToLower(o.String()))
+			words = append(words, aclOperations.Replace(strings.ToLower(o.String())))
 		}
 		flag := " --topic "
 		if resource.Type == access.Group {
 			flag = " --group "
 		}
-		commands = append(commands, command+flag+shell.Argument(resource.Name)+"'")
+		commands = append(commands, "'"+strings.Join(words, " ")+flag+shell.Argument(resource.Name)+"'")
 	}
 	steps := "an administrator can add them with " + strings.Join(commands, " and ")
 	if len(f.waivers) > 0 {

@@ -64,8 +64,8 @@ func (l *Listing[T]) End(after map[string]any) error {
 	return l.columns.Write(l.Out, &Table{Header: l.Header})
 }
 
-func (l *Listing[T]) addJSON(items []T, isFirst bool) error {
-	lead, err := ",", error(nil)
+func (l *Listing[T]) addJSON(items []T, isFirst bool) (err error) {
+	lead := ","
 	if isFirst {
 		if lead, err = l.openJSON(); err != nil {
 			return err

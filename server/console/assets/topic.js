@@ -148,7 +148,7 @@ function configsTab(page, topic) {
  * @param {Setting} setting
  */
 function editConfig({ name, partitions }, setting) {
-  const checkReplicas = replicasCheck(() => Promise.resolve(partitions[0].replicas.length));
+  const checkReplicas = replicasCheck(() => Promise.resolve(partitions[0]?.replicas.length ?? Infinity));
   const value = h('input', { value: setting.value ?? '', spellcheck: 'false' });
   const useDefault = h('input', { type: 'checkbox' });
   useDefault.onchange = () => (value.disabled = useDefault.checked);
