@@ -41,7 +41,7 @@ test('a topic is created, configured, extended and deleted, and the audit log ha
   await tab.press('Edit min.insync.replicas');
   await tab.fill({ Value: '5' });
   await tab.press('Save');
-  await tab.sees(/min.insync.replicas=5 stops all writes/);
+  await tab.sees(/The value 5 for min.insync.replicas stops all writes/);
   await tab.press('Cancel');
 
   await tab.follow('Partitions');

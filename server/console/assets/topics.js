@@ -83,7 +83,7 @@ export function replicasCheck(countNodes) {
     const nodes = await countNodes();
     if (demanded <= nodes) return;
     confirmed = demanded;
-    throw new Error(`min.insync.replicas=${demanded} stops all writes with acks=all, because the cluster has ${plural(nodes, 'node')}. Submit again to save it anyway.`);
+    throw new Error(`The value ${demanded} for min.insync.replicas stops all writes with acks=all, because the cluster has ${plural(nodes, 'node')}. Submit again to save it anyway`);
   };
 }
 
