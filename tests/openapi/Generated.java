@@ -14,10 +14,10 @@ public final class Generated {
     public static void main(String[] args) throws ApiException {
         String stream = args[0];
         StreamsApi api = new StreamsApi();
-        expect(0, api.append("orders", stream, List.of(event("a1")), "none", null, null).getFirstVersion());
-        expect(1, api.append("orders", stream, List.of(event("a2").tags("paid," + stream)), "0", null, null).getFirstVersion());
+        expect(0, api.append("orders", stream, List.of(event("a1")), "none", null, null, null).getFirstVersion());
+        expect(1, api.append("orders", stream, List.of(event("a2").tags("paid," + stream)), "0", null, null, null).getFirstVersion());
         try {
-            api.append("orders", stream, List.of(event("a3")), "none", null, null);
+            api.append("orders", stream, List.of(event("a3")), "none", null, null, null);
             throw new AssertionError("a stale append was stored");
         } catch (ApiException conflict) {
             expect(409, conflict.getCode());
