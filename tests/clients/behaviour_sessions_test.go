@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,8 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
-
-	"github.com/stela-db/stela/internal/sleep"
 )
 
 // These histories of TestBehaviourOfFairness have sessions that expire.
