@@ -27,9 +27,9 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: the retry of a cold event is not recognized", file: "server/streams/recent.go",
-		from:   "if errors.Is(err, apierr.ErrLoading) {",
-		to:     "if errors.Is(err, apierr.ErrLoading) { if true { return false, nil }",
+		name: "tier: the retry of a cold event is not recognized", file: "server/streams/compare.go",
+		from:   "case errors.Is(err, apierr.ErrLoading):",
+		to:     "case errors.Is(err, apierr.ErrLoading): if true { return false, nil }",
 		faults: "tier-outage", seeds: 2,
 	},
 	{
@@ -100,8 +100,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: an erasure leaves the local copy of a cold event", file: "server/broker/slices.go",
-		from:   "} else if slice.HasEvents {",
-		to:     "} else if false && slice.HasEvents {",
+		from:   "} else if slice.HasEvents || b.takesLetters(p.id) {",
+		to:     "} else if false {",
 		faults: "tier-erasure", seeds: 2,
 	},
 	{
