@@ -61,7 +61,7 @@ func checkReleasedTypeScript(t *testing.T, c *testcluster.Cluster, admin *client
 		t.Errorf("the released example has printed:\n%s", got)
 	}
 
-	succeed(t, admin.Queue("loyalty").Reset(t.Context(), "order-events", "start"))
+	succeed(t, admin.Queue("loyalty").Reset(t.Context(), "order-events", "earliest"))
 	output(t, "", testprogram.Path("stela"), "-b", c.Kafka(1), "--http", c.HTTP(1), "topic", "delete", "loyalty")
 	runLoyalty(t, c, admin, process.Config{Path: "node", Args: []string{"released-loyalty.mjs"}, Dir: dir})
 }
