@@ -68,6 +68,7 @@ type auditor struct {
 	warehouses map[string]*warehouse
 	facts      []*fact
 	byID       map[topicKey]*fact
+	starts     map[topicKey]*fact // by the key of a call or a timer
 	partitions map[topicKey]int32 // by stream
 	erased     map[topicKey]bool  // by stream
 }
@@ -80,7 +81,7 @@ type topicKey struct{ topic, key string }
 func Run(ctx context.Context, request Request) (*Report, error) {
 	a := &auditor{
 		Request: request, report: newReport(), orders: map[string]order{}, warehouses: map[string]*warehouse{},
-		byID: map[topicKey]*fact{}, partitions: map[topicKey]int32{}, erased: map[topicKey]bool{},
+		byID: map[topicKey]*fact{}, starts: map[topicKey]*fact{}, partitions: map[topicKey]int32{}, erased: map[topicKey]bool{},
 	}
 	a.report.Restores = request.Restores
 	if err := a.read(ctx); err != nil {

@@ -1,5 +1,7 @@
 package audit
 
+import "cmp"
+
 // commandOrigin is the ce_causationorigin of an event that a command or a timer caused.
 const commandOrigin = "command"
 
@@ -16,8 +18,8 @@ func (a *auditor) checkCause(f *fact) {
 		a.blame(Causes, f, "names a cause that is no valid order")
 	case f.order != "" && cause.order != "" && cause.order != f.order:
 		a.blame(Causes, f, "names a cause that belongs to order %s", cause.order)
-	case !cause.erased && cause.correlation != f.correlation:
-		a.blame(Causes, f, "has the correlation id %q, but its cause has %q", f.correlation, cause.correlation)
+	case !cause.erased && cmp.Or(f.start, cause).correlation != f.correlation:
+		a.blame(Causes, f, "has the correlation id %q, but its cause has %q", f.correlation, cmp.Or(f.start, cause).correlation)
 	}
 }
 

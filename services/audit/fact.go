@@ -17,6 +17,8 @@ type fact struct {
 
 	kind, id                   string
 	cause, origin, correlation string
+	// start is the record that has started the call or timer which led to this event, or nil.
+	start *fact
 	// order is empty for deliveries, corrections and the erased events of a warehouse.
 	order string
 	// late says that the record was appended after the audit began.

@@ -26,6 +26,12 @@ func (a *auditor) visit(r *client.Record, late bool) {
 		topic: r.Topic, stream: stream.key, partition: r.Partition, offset: r.Offset, time: e.Time, late: late, erased: r.Erased(),
 		kind: e.Type, id: e.ID, cause: e.Causation, origin: string(origin), correlation: cmp.Or(e.Correlation, e.ID),
 	}
+	if kind, _ := r.LastHeader(event.HeaderType); string(kind) == callRecord && (f.erased || e.Source == frameworkSource) {
+		correlation, _ := r.LastHeader(event.HeaderCorrelation)
+		f.kind, f.correlation = callRecord, string(correlation)
+		a.visitChanges(f, r.Value)
+		return
+	}
 	if e.Foreign {
 		a.visitForeign(f, &e)
 		return
@@ -64,6 +70,7 @@ func (a *auditor) addErased(f *fact) {
 
 func (a *auditor) add(f *fact, data event.Event) {
 	f.setData(data)
+	a.resolveStart(f)
 	a.facts = append(a.facts, f)
 	if id := reflect.ValueOf(data).FieldByName("OrderID"); id.IsValid() {
 		f.order = id.String()

@@ -50,7 +50,7 @@ type GetOptions struct {
 	Until   string        // wait for this status, or a final one
 	Wait    time.Duration // how long to wait for Token and Until; at most api.MaxWait
 	At      time.Time     // the state at this time
-	Version int64         // the state at this version, from 1; 0: the current one
+	Version int64         // the state after this many events in order-events; 0: the current one
 	Outside bool          // the order from outside, if it took the id of a submission
 }
 
@@ -71,6 +71,7 @@ func (c *Client) Order(ctx context.Context, id string, look GetOptions) (api.Vie
 	}
 	if look.Version > 0 {
 		values.Set("version", fmt.Sprint(look.Version-1))
+		values.Set("count", "events")
 	}
 	call := web.Call{Path: "/v1/orders/" + url.PathEscape(id) + "?" + values.Encode(), Headers: map[string]string{}}
 	if look.Token != "" {

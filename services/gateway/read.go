@@ -28,7 +28,10 @@ func (g *Gateway) get(r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	at, version := r.Query("at"), r.Query("version")
+	at, version, count := r.Query("at"), r.Query("version"), r.Query("count")
+	if count != "" && (count != "events" || version == "") {
+		return web.NewProblem(http.StatusBadRequest, "count=%.40s: expected count=events, together with version", count)
+	}
 	if at == "" && version == "" {
 		var view api.View
 		if _, err := g.proxy(r, event.Query, &view); err != nil {
@@ -51,11 +54,11 @@ func (g *Gateway) get(r *web.Request) error {
 	}
 	if last >= 0 {
 		// A version of the order's stream is converted to the time at which it was written.
-		i := slices.IndexFunc(events, func(e event.StoredEvent) bool { return e.Topic == event.OrderEvents && e.Version == last })
+		i := indexOfVersion(events, last, count != "")
 		if i < 0 {
 			return web.NewProblem(http.StatusNotFound, "order %q has no version %d", id, last)
 		}
-		until = events[i].Time
+		until, last = events[i].Time, events[i].Version
 	}
 	var d api.Document
 	found := false
@@ -76,6 +79,22 @@ func (g *Gateway) get(r *web.Request) error {
 	g.addAddress(r, &view)
 	view.Degraded = false // only a current order can be slow
 	return r.JSON(http.StatusOK, view)
+}
+
+// indexOfVersion finds an event of order-events, or returns -1. The version of a timer's record stands for the event
+// after it. With onlyEvents, such records do not count.
+func indexOfVersion(events []event.StoredEvent, version int64, onlyEvents bool) int {
+	var earlier int64
+	for i, e := range events {
+		if e.Topic != event.OrderEvents {
+			continue
+		}
+		if onlyEvents && earlier == version || !onlyEvents && e.Version >= version {
+			return i
+		}
+		earlier++
+	}
+	return -1
 }
 
 // parseOutside reports whether the caller means the order from outside; see api.Document.Select.
@@ -215,7 +234,7 @@ func (g *Gateway) readStream(ctx context.Context, topic, key string) ([]event.St
 	if topic == event.OrderEvents && slices.ContainsFunc(all, isErasure) {
 		return nil, api.ErasedProblem(key)
 	}
-	return decode(topic, key, all), nil
+	return withoutCallRecords(decode(topic, key, all)), nil
 }
 
 func isErasure(e client.Event) bool {

@@ -58,7 +58,6 @@ type Warehouses struct {
 func New(rules Rules) *Warehouses {
 	c := framework.NewEntity[struct{}](event.Inventory)
 	c.SetTopic(event.InventoryEvents, 1)
-	c.SetStateVersion(1)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
 	c.RouteTo(rules.Warehouse, event.PaymentEvents, event.ShippingEvents)

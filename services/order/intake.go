@@ -40,7 +40,7 @@ func foreignStream(in event.StoredEvent) string {
 // placeForeign decides on a record of order-events that another program wrote. JSON with orderId, a decimal total
 // and status CREATED (or none) is an order with one line at exactly that price; anything else is rejected. An existing
 // order is not changed.
-func placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
+func (s *service) placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
 	if in.Topic != event.OrderEvents {
 		return framework.Refuse(fmt.Sprintf("only %s writes %s", event.Source(event.Writer(in.Topic)), in.Topic))
 	}
@@ -61,7 +61,7 @@ func placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
 		}
 		return framework.Refuse(fmt.Sprintf("order %s already exists with another total", foreign.id))
 	}
-	return d.Append(event.OrderPlaced{
+	return s.place(d, o, event.OrderPlaced{
 		OrderID: foreign.id, CustomerID: foreign.customer, Currency: foreign.currency, TotalMinor: foreign.totalMinor,
 		MinorDigits: event.CurrencyDigits(foreign.currency),
 		Lines:       []event.Line{{SKU: event.CustomSKU, Quantity: 1, UnitPriceMinor: foreign.totalMinor}},

@@ -52,7 +52,6 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	c := framework.NewEntity[Order](event.Order)
 	c.SetTopic(event.OrderEvents, 6)
 	c.Divide()
-	c.SetStateVersion(1)
 	c.Trust(event.OrderCommands, event.Gateway, event.Types()...)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
@@ -78,17 +77,26 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	framework.Event(c, "order.stock_rejected", func(o *Order, _ event.OrderStockRejected) { o.StockRejected = true })
 	framework.Event(c, "order.shipped", func(o *Order, _ event.OrderShipped) { o.Shipped = true })
 
-	framework.On(c, event.OrderCommands, "order.submitted", nil, catalogue.place)
+	s := &service{catalogue: catalogue, paymentTimeout: paymentTimeout}
+	s.unpaid = framework.NewTimer(c, "unpaid", func(d *framework.Decider, o Order, _ struct{}) error {
+		// An instance of version 0.7 records a payment without cancelling the timer.
+		return once(d, !o.awaitsPayment(), event.OrderCancelRequested{OrderID: d.Stream(), Reason: ReasonUnpaid})
+	})
+	framework.On(c, event.OrderCommands, "order.submitted", nil, s.submit)
 	framework.On(c, event.OrderCommands, "order.cancel", nil, func(d *framework.Decider, o Order, e event.OrderCancel) error {
-		return once(d, o.CancelRequested || o.Rejected || o.TookID, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
+		return s.advance(d, o.CancelRequested || o.Rejected || o.TookID, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
 	})
-	framework.Timeout(c, "unpaid", paymentTimeout, Order.awaitsPayment, func(d *framework.Decider, _ Order) error {
-		return d.Append(event.OrderCancelRequested{OrderID: d.Stream(), Reason: ReasonUnpaid})
-	})
-	framework.OnForeign(c, event.OrderEvents, foreignStream, placeForeign)
-	framework.OnForeign(c, event.OrderCommands, foreignStream, placeForeign)
-	recordProgress(c)
+	framework.OnForeign(c, event.OrderEvents, foreignStream, s.placeForeign)
+	framework.OnForeign(c, event.OrderCommands, foreignStream, s.placeForeign)
+	s.recordProgress(c)
 	return c
+}
+
+// A service has the handlers, which start and cancel the payment timeout.
+type service struct {
+	catalogue      Catalogue
+	paymentTimeout time.Duration
+	unpaid         *framework.Timers[struct{}]
 }
 
 // A submission is an order.submitted, which a Kafka client may have written without the gateway's checks.
@@ -106,17 +114,31 @@ func (s *submission) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-func (c Catalogue) place(d *framework.Decider, o Order, s submission) error {
-	e := s.OrderSubmitted
+func (s *service) submit(d *framework.Decider, o Order, in submission) error {
+	e := in.OrderSubmitted
 	switch {
 	case !event.IsOrderID(e.OrderID):
 		return framework.Refuse(fmt.Sprintf("order id %q: expected 1 to 64 letters, digits, dots, dashes and underscores", e.OrderID))
 	case o.Placed && !o.Content.Matches(e):
 		return once(d, o.TookID, event.IDTaken(e.OrderID))
-	case s.Misspelled != nil:
-		return once(d, o.Placed || o.Rejected, event.OrderRejected{OrderID: e.OrderID, Code: CodeMisspelled, Detail: s.Misspelled.Error()})
+	case o.Placed || o.Rejected:
+		return nil
+	case in.Misspelled != nil:
+		return d.Append(event.OrderRejected{OrderID: e.OrderID, Code: CodeMisspelled, Detail: in.Misspelled.Error()})
 	}
-	return once(d, o.Placed || o.Rejected, Price(c, e))
+	priced := Price(s.catalogue, e)
+	if placed, ok := priced.(event.OrderPlaced); ok {
+		return s.place(d, o, placed)
+	}
+	return d.Append(priced)
+}
+
+// place starts the payment timeout, unless a cancellation has come before the order.
+func (s *service) place(d *framework.Decider, o Order, e event.OrderPlaced) error {
+	if o.Placed = true; o.awaitsPayment() {
+		s.unpaid.Start(d, d.Now().Add(s.paymentTimeout), struct{}{})
+	}
+	return d.Append(e)
 }
 
 // awaitsPayment also counts the steps that follow a payment, since they may be recorded before it.
@@ -127,34 +149,42 @@ func (o Order) awaitsPayment() bool {
 }
 
 // recordProgress declares the reactions that copy the other services' results into the order.
-func recordProgress(c *framework.Entity[Order]) {
+func (s *service) recordProgress(c *framework.Entity[Order]) {
 	framework.On(c, event.PaymentEvents, "payment.captured", nil, func(d *framework.Decider, o Order, e event.PaymentCaptured) error {
-		return once(d, o.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
+		return s.advance(d, o.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
 	framework.On(c, event.PaymentEvents, "payment.declined", nil, func(d *framework.Decider, o Order, e event.PaymentDeclined) error {
-		return once(d, o.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
+		return s.advance(d, o.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
 	})
 	framework.On(c, event.PaymentEvents, "payment.refunded", nil, func(d *framework.Decider, o Order, e event.PaymentRefunded) error {
-		return once(d, o.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
+		return s.advance(d, o.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
 	framework.On(c, event.InventoryEvents, "stock.reserved", nil, func(d *framework.Decider, o Order, e event.StockReserved) error {
-		return once(d, o.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: d.Key()})
+		return s.advance(d, o.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: d.Key()})
 	})
 	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, o Order, e event.StockRejected) error {
-		return once(d, o.StockRejected, event.OrderStockRejected(e))
+		return s.advance(d, o.StockRejected, event.OrderStockRejected(e))
 	})
 	framework.On(c, event.ShippingEvents, "shipment.dispatched", nil, func(d *framework.Decider, o Order, e event.ShipmentDispatched) error {
-		return once(d, o.Shipped, event.OrderShipped{
+		return s.advance(d, o.Shipped, event.OrderShipped{
 			OrderID: e.OrderID, ShipmentID: e.ShipmentID, TrackingNo: e.TrackingNo,
 			CustomerID: o.Content.CustomerID, TotalMinor: o.Content.TotalMinor,
 		})
 	})
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelled) error {
-		return once(d, o.Cancelled, event.OrderCancelled(e))
+		return s.advance(d, o.Cancelled, event.OrderCancelled(e))
 	})
 	framework.On(c, event.ShippingEvents, "shipment.cancel_refused", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelRefused) error {
-		return once(d, o.CancelRefused, event.OrderCancelRefused(e))
+		return s.advance(d, o.CancelRefused, event.OrderCancelRefused(e))
 	})
+}
+
+// advance is once for an event after which the order does not wait for its payment.
+func (s *service) advance(d *framework.Decider, recorded bool, e event.Event) error {
+	if !recorded {
+		s.unpaid.CancelAll(d)
+	}
+	return once(d, recorded, e)
 }
 
 // once appends an event unless the order has recorded it.

@@ -2,6 +2,7 @@ package order
 
 import (
 	"encoding/json"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -98,12 +99,28 @@ func TestRejectedOrderIsNotCancelled(t *testing.T) {
 }
 
 func TestPaymentTimeout(t *testing.T) {
-	test := start(t).Given("1", event.OrderPlaced{})
-	for _, e := range []event.Event{event.OrderPaid{}, event.OrderDeclined{}, event.OrderCancelRequested{}, event.OrderShipped{}} {
-		test.Given(e.EventType(), event.OrderPlaced{}, e)
+	submit := func(test *frameworktest.Case, id string) *frameworktest.Case {
+		return test.WhenEvent(event.OrderCommands, id, "order.submitted", event.OrderSubmitted{
+			OrderID: id, Currency: "EUR", Lines: []event.RequestedLine{{SKU: "A", Quantity: 1}},
+		})
 	}
-	test.WhenTimePasses(time.Minute - 1).Then().
-		WhenTimePasses(1).Then(event.OrderCancelRequested{OrderID: "1", Reason: "payment_timeout"}).
+	test := submit(start(t), "1").WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"2","total":5}`))
+	for _, c := range []struct {
+		topic string
+		in    event.Event
+	}{
+		{event.PaymentEvents, event.PaymentCaptured{OrderID: "paid"}},
+		{event.PaymentEvents, event.PaymentDeclined{OrderID: "declined"}},
+		{event.OrderCommands, event.OrderCancel{OrderID: "cancelled"}},
+		{event.ShippingEvents, event.ShipmentDispatched{OrderID: "shipped"}},
+	} {
+		id := reflect.ValueOf(c.in).FieldByName("OrderID").String()
+		submit(test, id).WhenEvent(c.topic, id, c.in.EventType(), c.in).ThenTimers(id, "unpaid")
+	}
+	submit(test.Given("early", event.OrderCancelRequested{}), "early").ThenTimers("early", "unpaid")
+	submit(test, "paid-by-0.7").Given("paid-by-0.7", event.OrderPaid{})
+	test.WhenTimePasses(time.Minute-1).Then().
+		WhenTimePasses(1).Then(event.OrderCancelRequested{OrderID: "1", Reason: "payment_timeout"}, event.OrderCancelRequested{OrderID: "2", Reason: "payment_timeout"}).
 		WhenTimePasses(time.Hour).Then()
 }
 

@@ -2,8 +2,8 @@
 //
 // It has the rules of a payment. A payment provider (PSP) can charge and void by key; its protocol is in services/psp.
 //
-// The provider is only called for an event that is in the log: payment.requested leads to charge, payment.refund_requested to void. The
-// order's id is the key of both, so calls may be repeated. void refunds a charge, or prevents it if there was none, which resolves
+// The decision that appends payment.requested starts a charge, and the one that appends payment.refund_requested a void. The
+// order's id is the provider's key for both, so calls may be repeated. A void refunds a charge, or prevents it if there was none, which resolves
 // the race between a charge in flight and a refund.
 //
 // The provider's response may differ from what it does. Only a charge of the full amount captures a payment. A pending charge is
@@ -42,7 +42,6 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	c := framework.NewEntity[Payment](event.Payment)
 	c.SetTopic(event.PaymentEvents, 6)
 	c.Divide()
-	c.SetStateVersion(1)
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
 	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
@@ -51,81 +50,98 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 
 	framework.Event(c, "payment.requested", func(p *Payment, e event.PaymentRequested) {
 		p.Requested, p.Lines = true, e.Lines
-		p.Charge = Request{AmountMinor: e.AmountMinor, Currency: e.Currency, Method: e.Method, MinorDigits: e.MinorDigits}
+		p.Charge = chargeFor(e)
 	})
 	framework.Event(c, "payment.captured", func(p *Payment, _ event.PaymentCaptured) { p.Captured = true })
 	framework.Event(c, "payment.declined", func(p *Payment, _ event.PaymentDeclined) { p.Declined = true })
 	framework.Event(c, "payment.refund_requested", func(p *Payment, _ event.PaymentRefundRequested) { p.RefundRequested = true })
 	framework.Event(c, "payment.refunded", func(p *Payment, _ event.PaymentRefunded) { p.Refunded = true })
 
-	framework.On(c, event.OrderEvents, "order.placed", nil, request)
-	framework.On(c, event.InventoryEvents, "stock.rejected", nil, refund[event.StockRejected])
-	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, refund[event.ShipmentCancelled])
-	framework.Call(c, "psp", Payment.pending, provider.send, record, framework.KeyedByStream,
-		func(e *framework.Effect) { e.Concurrency = calls })
-	// A charge is late if it has raced with a refund, whose void gives it back.
-	framework.OnLate(c, "psp", func(*framework.Decider, Payment, Request, Outcome) error { return nil })
+	s := &service{}
+	s.psp = framework.NewCall(c, "psp", provider.send, s.record, func(e *framework.Effect) { e.Concurrency = calls })
+	framework.On(c, event.OrderEvents, "order.placed", nil, s.request)
+	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, p Payment, e event.StockRejected) error {
+		return s.refund(d, p, e)
+	})
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, p Payment, e event.ShipmentCancelled) error {
+		return s.refund(d, p, e)
+	})
 	return c
 }
 
-func request(d *framework.Decider, p Payment, e event.OrderPlaced) error {
+// A service has the handlers, which start the calls to the provider.
+type service struct{ psp *framework.Calls[Request] }
+
+func (s *service) request(d *framework.Decider, p Payment, e event.OrderPlaced) error {
 	if p.Requested || p.RefundRequested {
 		return nil
 	}
-	return d.Append(event.PaymentRequested{
+	requested := event.PaymentRequested{
 		OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.TotalMinor, Currency: e.Currency,
 		Method: e.PaymentMethod, Lines: e.Lines, MinorDigits: e.MinorDigits,
-	})
+	}
+	s.startCharge(d, chargeFor(requested))
+	return d.Append(requested)
+}
+
+func chargeFor(e event.PaymentRequested) Request {
+	return Request{AmountMinor: e.AmountMinor, Currency: e.Currency, Method: e.Method, MinorDigits: e.MinorDigits}
+}
+
+func (s *service) startCharge(d *framework.Decider, charge Request) {
+	charge.Order = d.Stream()
+	s.psp.Start(d, charge)
 }
 
 // refund requests a refund, also if nothing was charged yet: the event prevents a later charge.
-func refund[E event.Event](d *framework.Decider, p Payment, cause E) error {
+func (s *service) refund(d *framework.Decider, p Payment, cause event.Event) error {
 	if p.RefundRequested || p.Declined {
 		return nil
 	}
+	s.startVoid(d, p)
 	return d.Append(event.PaymentRefundRequested{OrderID: d.Stream(), Reason: cause.EventType()})
 }
 
-// pending returns the call that the payment waits for.
-func (p Payment) pending() (Request, bool) {
-	if p.RefundRequested {
-		return Request{Void: true}, !p.Refunded
-	}
-	return p.Charge, p.Requested && !p.Captured && !p.Declined && !p.Refunded
+// startVoid cancels the charge, because the void would wait behind one that the provider never decides.
+func (s *service) startVoid(d *framework.Decider, p Payment) {
+	s.psp.CancelAll(d)
+	s.psp.Start(d, Request{Order: d.Stream(), Void: true, Captured: p.Captured && p.Charge.AmountMinor > 0})
 }
 
+func (p Payment) awaitsCharge() bool {
+	return p.Requested && !p.Captured && !p.Declined && !p.RefundRequested
+}
+
+func (p Payment) awaitsVoid() bool { return p.RefundRequested && !p.Refunded }
+
 // record turns the outcome of a call into events.
-func record(d *framework.Decider, p Payment, outcome Outcome) error {
-	if voided, ok := outcome.(Voided); ok {
-		return recordVoid(d, p, voided)
+func (s *service) record(d *framework.Decider, p Payment, r Request, outcome Outcome) error {
+	// A charge may have raced with a refund, whose void gives it back. An instance of version 0.7 records outcomes too.
+	if r.Void && !p.awaitsVoid() || !r.Void && !p.awaitsCharge() {
+		return nil
 	}
 	switch o := outcome.(type) {
+	case Voided:
+		amount, _ := event.FromMinor(o.AmountMinor, p.Charge.Currency, p.Charge.MinorDigits)
+		return d.Append(event.PaymentRefunded{OrderID: d.Stream(), AmountMinor: amount, PSPRef: o.Reference})
 	case Charged:
 		amount, exact := event.FromMinor(o.AmountMinor, p.Charge.Currency, p.Charge.MinorDigits)
 		if !exact || amount != p.Charge.AmountMinor {
-			return declineAndVoid(d, CodeAmount)
+			return s.declineAndVoid(d, p, CodeAmount)
 		}
 		return d.Append(event.PaymentCaptured{OrderID: d.Stream(), AmountMinor: amount, PSPRef: o.Reference, Lines: p.Lines})
 	case Refused:
 		return d.Append(event.PaymentDeclined{OrderID: d.Stream(), Code: o.Code})
 	case GivenUp:
-		return declineAndVoid(d, o.Code)
+		return s.declineAndVoid(d, p, o.Code)
 	}
 	return fmt.Errorf("%T is not an outcome of a call", outcome)
 }
 
-func recordVoid(d *framework.Decider, p Payment, o Voided) error {
-	if p.Captured && p.Charge.AmountMinor > 0 && o.AmountMinor == 0 {
-		// The call stays pending until the provider finds the charge.
-		return framework.Refuse("order " + d.Stream() + ": the provider refunded nothing and does not know the charge")
-	}
-	amount, _ := event.FromMinor(o.AmountMinor, p.Charge.Currency, p.Charge.MinorDigits)
-	return d.Append(event.PaymentRefunded{OrderID: d.Stream(), AmountMinor: amount, PSPRef: o.Reference})
-}
-
 // declineAndVoid declines a payment and requests a refund in one append. If another instance
 // records the charge, one of the two appends has a conflict.
-func declineAndVoid(d *framework.Decider, code string) error {
+func (s *service) declineAndVoid(d *framework.Decider, p Payment, code string) error {
+	s.startVoid(d, p)
 	declined := event.PaymentDeclined{OrderID: d.Stream(), Code: code}
 	return d.Append(declined, event.PaymentRefundRequested{OrderID: d.Stream(), Reason: declined.EventType()})
 }

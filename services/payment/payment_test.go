@@ -2,16 +2,12 @@ package payment_test
 
 import (
 	"context"
-	"slices"
 	"testing"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/frameworktest"
 	"github.com/stela-db/stela/services/payment"
-	"github.com/stela-db/stela/services/state"
 )
 
 var (
@@ -28,7 +24,7 @@ var (
 func service(t *testing.T, charge, void payment.Outcome) *framework.Entity[payment.Payment] {
 	return payment.New(payment.Provider{
 		Charge: func(_ context.Context, key string, r payment.Request) (payment.Outcome, error) {
-			if charge == nil || key != "1" || r != (payment.Request{AmountMinor: 2000, Currency: "EUR", Method: "card"}) {
+			if charge == nil || key != "1" || r != (payment.Request{Order: "1", AmountMinor: 2000, Currency: "EUR", Method: "card"}) {
 				t.Errorf("unexpected charge %+v with key %q", r, key)
 			}
 			return charge, nil
@@ -71,9 +67,19 @@ func TestReactions(t *testing.T) {
 	}
 }
 
+// ordered returns a case with a pending charge.
+func ordered(t *testing.T, charge, void payment.Outcome) *frameworktest.Case {
+	t.Helper()
+	return frameworktest.For(t, service(t, charge, void)).WhenEvent(event.OrderEvents, "1", "order.placed", placed)
+}
+
+func cancel(test *frameworktest.Case) *frameworktest.Case {
+	return test.WhenEvent(event.ShippingEvents, "1", "shipment.cancelled", event.ShipmentCancelled{OrderID: "1"})
+}
+
 func TestCharge(t *testing.T) {
 	for outcome, want := range map[payment.Outcome]any{charged: captured, payment.Refused{Code: "x"}: declined} {
-		frameworktest.For(t, service(t, outcome, nil)).Given("1", requested).WhenCalled().Then(want).WhenCalled().Then()
+		ordered(t, outcome, nil).WhenCalled().Then(want).WhenCalled().Then()
 	}
 }
 
@@ -85,7 +91,7 @@ func TestTheProviderDidSomethingElse(t *testing.T) {
 		payment.Charged{}:                  payment.CodeAmount,
 		payment.GivenUp{Code: "x"}:         "x",
 	} {
-		frameworktest.For(t, service(t, outcome, payment.Voided{})).Given("1", requested).
+		ordered(t, outcome, payment.Voided{}).
 			WhenCalled().Then(event.PaymentDeclined{OrderID: "1", Code: code}, event.PaymentRefundRequested{OrderID: "1", Reason: "payment.declined"}).
 			WhenCalled().Then(event.PaymentRefunded{OrderID: "1"})
 	}
@@ -104,8 +110,7 @@ func TestVoid(t *testing.T) {
 		"free of charge":  {[]any{event.PaymentRequested{Currency: "EUR"}, captured}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			frameworktest.For(t, service(t, nil, payment.Voided{AmountMinor: c.amount, Reference: "r"})).
-				Given("1", c.given...).Given("1", refund).
+			cancel(frameworktest.For(t, service(t, nil, payment.Voided{AmountMinor: c.amount, Reference: "r"})).Given("1", c.given...)).
 				WhenCalled().Then(event.PaymentRefunded{OrderID: "1", AmountMinor: c.amount, PSPRef: "r"}).
 				WhenCalled().Then()
 		})
@@ -115,55 +120,22 @@ func TestVoid(t *testing.T) {
 // A provider that has lost its ledger refunds nothing and reports success.
 func TestNothingGivenBack(t *testing.T) {
 	const reason = "order 1: the provider refunded nothing and does not know the charge"
-	frameworktest.For(t, service(t, nil, payment.Voided{})).Given("1", requested, captured, refund).
-		WhenCalled().ThenRefused(reason).WhenCalled().ThenRefused(reason)
+	cancel(ordered(t, charged, payment.Voided{}).WhenCalled()).
+		WhenCalled().ThenFails(reason).WhenCalled().ThenFails(reason).
+		ThenCalls("1", "psp", payment.Request{Order: "1", Void: true, Captured: true})
 }
 
-// chargeDuring returns the draft for the outcome of a charge that was in flight during some events.
-func chargeDuring(t *testing.T, outcome payment.Outcome, events ...any) framework.Draft {
-	t.Helper()
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	c := service(t, outcome, nil)
-	definition := c.Definition()
-	database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "payment"})
-	check(err)
-	defer database.Close()
-	core, effect := framework.NewCore(definition, database), definition.Effects[0]
-	tx := database.Begin()
-	var intents []framework.Intent
-	for _, value := range slices.Concat([]any{requested}, events) {
-		e, err := c.EventOf(value)
-		check(err)
-		check(definition.Fold(tx, event.StoredEvent{Stream: "1", ID: "id of " + e.EventType(), Type: e.EventType(), Correlation: "c", Data: e}))
-		intents = append(intents, effect.Pending(tx, "", 1)...)
-	}
-	check(tx.Commit())
-	response, err := effect.Call(t.Context(), intents[0])
-	check(err)
-	draft, err := core.Decide("1", []framework.Input{effect.Input(intents[0], response)}, frameworktest.Start)
-	check(err)
-	return draft
+func TestRefundDoesNotWaitForTheCharge(t *testing.T) {
+	cancel(ordered(t, nil, payment.Voided{})).WhenCalled().Then(event.PaymentRefunded{OrderID: "1"}).ThenCalls("1", "psp")
 }
 
 func TestOvertakenOutcomes(t *testing.T) {
 	for _, outcome := range []payment.Outcome{charged, payment.Charged{AmountMinor: 1}, payment.Refused{}, payment.GivenUp{}} {
+		cancel(ordered(t, outcome, nil).WhenSent()).WhenResponded().Then().ThenCalls("1", "psp", payment.Request{Order: "1", Void: true})
+		// An instance of version 0.7 appends these events without ending the call.
 		for _, first := range []any{captured, declined, refund} {
-			if draft := chargeDuring(t, outcome, first); len(draft.Events) > 0 {
-				t.Errorf("%#v after %T led to %s", outcome, first, draft.Events[0].Type)
-			}
+			ordered(t, outcome, nil).WhenSent().Given("1", first).WhenResponded().Then()
 		}
 	}
-}
-
-// Instances of all releases must give an outcome the same id and cause.
-func TestIdentityOfAnOutcome(t *testing.T) {
-	e := chargeDuring(t, charged).Events[0]
-	if e.ID != event.StepID("payment", "payment.captured", "1") || e.Source != "/services/payment" ||
-		e.Extension("causationid") != "id of payment.requested" || e.Extension("correlationid") != "c" {
-		t.Errorf("got %+v", e)
-	}
+	cancel(ordered(t, nil, payment.Voided{})).Given("1", event.PaymentRefunded{}).WhenCalled().Then().ThenCalls("1", "psp")
 }

@@ -1,10 +1,17 @@
 package payment
 
-import "context"
+import (
+	"context"
+	"net/http"
 
-// A Request is a call to the provider: a charge, or a void, which has no other fields.
+	"github.com/stela-db/stela/services/web"
+)
+
+// A Request is a call to the provider: a charge, or a void, which has no amount, currency or method.
 type Request struct {
+	Order       string `json:"order,omitempty"` // the provider's key
 	Void        bool   `json:"void,omitempty"`
+	Captured    bool   `json:"captured,omitempty"` // the void has money to give back
 	AmountMinor int64  `json:"amountMinor,omitempty"`
 	Currency    string `json:"currency,omitempty"`
 	Method      string `json:"method,omitempty"`
@@ -39,9 +46,15 @@ type Provider struct {
 	Void   func(ctx context.Context, key string) (Outcome, error)            // Voided
 }
 
-func (p Provider) send(ctx context.Context, key string, r Request) (Outcome, error) {
-	if r.Void {
-		return p.Void(ctx, key)
+// send uses the order's id in place of the call's key, because a void has to find the charge.
+func (p Provider) send(ctx context.Context, _ string, r Request) (Outcome, error) {
+	if !r.Void {
+		return p.Charge(ctx, r.Order, r)
 	}
-	return p.Charge(ctx, key, r)
+	outcome, err := p.Void(ctx, r.Order)
+	if voided, ok := outcome.(Voided); ok && r.Captured && voided.AmountMinor == 0 {
+		// The error keeps the call pending until the provider finds the charge. Its status says that the provider is up.
+		return nil, web.NewProblem(http.StatusNotFound, "order %s: the provider refunded nothing and does not know the charge", r.Order)
+	}
+	return outcome, err
 }

@@ -39,7 +39,7 @@ func Definition() framework.Definition {
 		topics = append(topics, topic.Name)
 	}
 	return framework.Definition{
-		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase, StateVersion: 1,
+		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase,
 		// The ACLs of the services' user cover order-* but not query-*.
 		CheckpointTopic: "order-query-checkpoints",
 		// In these topics an event changes only the rows of the order that is its stream.

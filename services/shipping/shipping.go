@@ -31,7 +31,6 @@ func New() *framework.Entity[Shipment] {
 	c := framework.NewEntity[Shipment](event.Shipping)
 	c.SetTopic(event.ShippingEvents, 6)
 	c.Divide()
-	c.SetStateVersion(1)
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)

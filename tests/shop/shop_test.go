@@ -202,6 +202,7 @@ func (s *liveShop) checkStreams(prefix string, count int) {
 			var events []client.Event
 			s.until(fmt.Sprintf("%s of %s", topic, id), func() bool {
 				events, err = log.Stream(topic, id).All(s.t.Context())
+				events = slices.DeleteFunc(events, func(e client.Event) bool { return e.Source == "/stela" })
 				return err == nil && len(events) >= want
 			})
 			seen := map[string]bool{}

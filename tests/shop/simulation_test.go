@@ -51,11 +51,11 @@ func TestSimulatedShop(t *testing.T) {
 					PaymentMethod: rapid.SampledFrom([]string{"", "", "declined"}).Draw(t, "method"),
 				})
 			},
-			Calls: []frameworktest.Responder{frameworktest.StandIn(event.Payment, "psp", func(random *rand.Rand, key string, r payment.Request) (payment.Outcome, error) {
-				if accounts[key] == nil {
-					accounts[key] = &account{}
+			Calls: []frameworktest.Responder{frameworktest.StandIn(event.Payment, "psp", func(random *rand.Rand, _ string, r payment.Request) (payment.Outcome, error) {
+				if accounts[r.Order] == nil {
+					accounts[r.Order] = &account{}
 				}
-				return provide(random, accounts[key], r), nil
+				return provide(random, accounts[r.Order], r), nil
 			})},
 			Invariant: func(w *frameworktest.World) error {
 				report, err := audit.Run(t.Context(), audit.Request{Log: logOf(w), Ledger: func(context.Context) (audit.Ledger, error) { return ledgerOf(accounts), nil }})
