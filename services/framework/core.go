@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
@@ -34,6 +35,8 @@ type Core struct {
 	outdated   bool   // see Outdated
 	unmarked   bool   // version 0.6 may have folded the state; see outboxMark
 	foldID     string // stands for the declarations and the version in the attribute "effects"
+
+	timers []timers.Name // the declared ones
 
 	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks
@@ -59,6 +62,9 @@ func NewCore(definition Definition, database *state.Database) *Core {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
 	c.foldID = definition.foldID()
+	for _, n := range definition.outboxTimers {
+		c.timers = append(c.timers, timers.Name{Declared: n.name, Effect: n.stored()})
+	}
 	c.tags, c.topicTags, c.names = map[reaction]string{}, map[string]string{}, map[reaction]string{}
 	for _, r := range definition.reactions() {
 		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), progress.TagLength)
@@ -139,12 +145,14 @@ type Verdict struct {
 func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, error) {
 	pointers := make([]*Input, len(inputs))
 	for i := range inputs {
-		pointers[i] = &inputs[i]
+		pointers[i] = new(inputs[i])
+		pointers[i].turn = timers.Turn{}
 	}
 	return c.decide(context.Background(), stream, pointers, now)
 }
 
-// decide is Decide with a context, which ends the wait for the keys of personal data.
+// decide is Decide with a context, which ends the wait for the keys of personal data. The verdicts end before the
+// first input whose turn is after a due timer.
 func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now time.Time) (Draft, error) {
 	if c.openErr != nil {
 		return Draft{}, c.openErr
@@ -157,6 +165,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 	version := c.version(tx, c.definition.Topic, stream)
 	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
 	draft.watermarks = c.ledger.Unwritten(stream, draft.Expected)
+	order := c.orderOf(tx, stream, now)
 	for i := range inputs {
 		in, seed := inputs[i].withRecorded().forStream(stream)
 		cause, remembered := c.causeOf(stream, in)
@@ -166,6 +175,10 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 				draft.Verdicts[i].Returned, _ = commandResults.Get(tx, stream, in.ID)
 			}
 			continue
+		}
+		if order.Blocks(&inputs[i].turn) {
+			draft.Verdicts = draft.Verdicts[:i]
+			break
 		}
 		c.pass(&draft, in)
 		decision, err := c.decideOne(ctx, tx, stream, in, now)
@@ -213,6 +226,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 				err = c.apply(tx, e)
 			} else if i < len(inputs)-1 {
 				outbox.Apply(tx, &e, decision.changes)
+				order.Changed()
 			}
 			if err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
@@ -165,6 +166,7 @@ type Input struct {
 	record    *client.Record // nil for commands, timers and outcomes
 	partition string         // as in a watermark; "" if the input has no position
 	before    time.Time      // the start of its reaction, if an earlier StartAt has added the input later
+	turn      timers.Turn    // among the timers of its stream
 }
 
 // An Intent is an external call that the log says is to be made.

@@ -15,22 +15,49 @@ func (c *Core) hasCopies() bool {
 	return c.parkedInputs.Load() > 0 || tx.HasRejected()
 }
 
-// forgetErased removes the parked and rejected copies of the inputs that a record erases, if any.
-func (l *inputLoop) forgetErased(ctx context.Context, t *term, r *client.Record) error {
+// finish ends a record that no stream has to decide on. An erasure first waits for the inputs before it, which may yet
+// be copied. If those wait for a timer, it does so in the background, because the timer needs the reader.
+func (l *inputLoop) finish(ctx context.Context, t *term, r *client.Record) error {
 	marker, ok := r.Truncation()
 	if !ok || !marker.Erase {
+		t.inputs.End(r.Topic, r.Partition, r.Offset)
 		return nil
 	}
-	for t.inputs.Checkpoints().Offset(r.Topic, r.Partition) < r.Offset { // An input in progress may yet be copied.
-		if err := sleep(ctx, inputsPoll); err != nil {
-			return err
+	r = new(*r)
+	isNext := func() bool { return t.inputs.Checkpoints().Offset(r.Topic, r.Partition) >= r.Offset }
+	forget := func() (err error) {
+		for err == nil && !isNext() {
+			err = sleep(ctx, inputsPoll)
 		}
+		if err == nil {
+			err = l.forgetErased(ctx, r, marker.Before)
+		}
+		if err == nil {
+			t.inputs.End(r.Topic, r.Partition, r.Offset)
+		}
+		return err
 	}
+	for !isNext() && l.held() == 0 && ctx.Err() == nil {
+		_ = sleep(ctx, inputsPoll)
+	}
+	if isNext() {
+		return forget()
+	}
+	l.background.start(func() {
+		if err := forget(); err != nil && ctx.Err() == nil {
+			l.fail(err)
+		}
+	})
+	return nil
+}
+
+// forgetErased removes the parked and rejected copies of the inputs before a version, which a marker erases.
+func (l *inputLoop) forgetErased(ctx context.Context, r *client.Record, before int64) error {
 	c, key := l.core, string(r.Key)
 	if !c.hasCopies() {
 		return nil
 	}
-	kept, err := l.topics.firstKept(ctx, r, marker.Before)
+	kept, err := l.topics.firstKept(ctx, r, before)
 	if err != nil {
 		return err
 	}

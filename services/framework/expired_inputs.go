@@ -77,7 +77,7 @@ func (o *ownership) restartForCopies(ctx context.Context, cause error) error {
 	if !errors.Is(cause, client.ErrOutOfRange) {
 		return cause
 	}
-	start, err := o.topics.awaitStartOffsets(ctx, o.definition.Inputs)
+	start, err := o.topics.awaitStartOffsets(ctx, o.topics.inputs())
 	if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -89,7 +90,13 @@ func (g *groupMember) startTerm(ctx context.Context, assigned []int32, partition
 	ctx, cancel := context.WithCancel(ctx)
 	var wait sync.WaitGroup
 	wait.Go(func() {
-		if err := g.runTerm(ctx, assigned, partitions); ctx.Err() == nil {
+		err := g.runTerm(ctx, assigned, partitions)
+		for errors.Is(err, errNewInputTopic) {
+			if err = g.owner.saveProgress(ctx); err == nil {
+				err = g.runTerm(ctx, assigned, partitions)
+			}
+		}
+		if ctx.Err() == nil {
 			g.fail(err)
 		}
 	})
@@ -136,8 +143,9 @@ func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions 
 	g.background.start(func() { g.inputs.releaseParked(g.ctx) })
 	var wait sync.WaitGroup
 	defer wait.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	wait.Go(func() { cancel(g.topics.awaitMissing(ctx)) })
 	if g.definition.hasTimers {
 		wait.Go(func() { g.timers.run(ctx) })
 	}

@@ -19,6 +19,7 @@ type inputLoop struct {
 	routes *inputRouter
 	owner  *ownership
 	queues *streamQueues
+	held   func() int // the number of tasks that wait for timers
 
 	slots     chan struct{} // one per open input
 	releasing chan struct{} // has an element while parked inputs are released
@@ -28,7 +29,7 @@ type inputLoop struct {
 
 // run reads the inputs of a term until ctx ends. Any input may concern an owned stream, unless its topic is aligned.
 func (l *inputLoop) run(ctx context.Context, t *term) error {
-	if len(l.definition.Inputs) == 0 {
+	if len(l.topics.inputs()) == 0 {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
@@ -38,8 +39,8 @@ func (l *inputLoop) run(ctx context.Context, t *term) error {
 	return l.read(ctx, t, t.inputs.Checkpoints())
 }
 
-// read reads some partitions of a term's inputs until ctx ends.
-func (l *inputLoop) read(ctx context.Context, t *term, from client.Offsets) error {
+// readUntil reads some partitions of a term's inputs until ctx ends, or returns errEnough.
+func (l *inputLoop) readUntil(ctx context.Context, t *term, from client.Offsets, isEnough func() bool) error {
 	route, buffer, choosers := l.routes.newRouter(), []routedInput(nil), map[routing.Rule]routing.Chooser{}
 	return l.topics.poll(ctx, from, inputPoll, func(records []client.Record) error {
 		rules, err := l.fixedRules(ctx, t)
@@ -61,7 +62,13 @@ func (l *inputLoop) read(ctx context.Context, t *term, from client.Offsets) erro
 		for i := 0; i < len(records) && err == nil; i++ {
 			err = l.enqueueInput(ctx, t, &records[i], &inputs[i])
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		if t.inputs.Queue(records); isEnough() {
+			return errEnough
+		}
+		return nil
 	})
 }
 
@@ -71,23 +78,31 @@ func (l *inputLoop) enqueueInput(ctx context.Context, t *term, r *client.Record,
 	streams, err := l.admit(ctx, t, r, in)
 	if len(streams) == 0 {
 		if err == nil {
-			t.inputs.End(r.Topic, r.Partition, r.Offset)
+			err = l.finish(ctx, t, r)
 		}
 		return err
 	}
 	var decided atomic.Int64
+	at := positionOf(r)
 	for _, stream := range streams {
 		select {
 		case l.slots <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		l.queues.enqueue(stream, task{input: in.Input, callback: func(_ Result, err error) {
-			<-l.slots
+		hasSlot := true
+		release := func() {
+			if hasSlot {
+				hasSlot = false
+				<-l.slots
+			}
+		}
+		l.queues.enqueue(stream, task{input: in.Input, onHold: release, callback: func(_ Result, err error) {
+			release()
 			// An input without a decision is read again after a restart.
 			if (err == nil || errors.Is(err, errRejected)) && decided.Add(1) == int64(len(streams)) {
 				l.counts.decided.Add(1)
-				t.inputs.End(r.Topic, r.Partition, r.Offset)
+				t.inputs.End(at.Topic, at.Partition, at.Offset)
 			}
 		}})
 	}
@@ -102,7 +117,7 @@ func (l *inputLoop) admit(ctx context.Context, t *term, r *client.Record, in *ro
 		}
 		*in = l.core.propose(r, t.topicIDs[r.Topic]) // It has no reaction, but may wait behind one that was just parked.
 	}
-	if err := errors.Join(l.core.countForeignInput(r, in.StoredEvent), l.forgetErased(ctx, t, r)); err != nil {
+	if err := l.core.countForeignInput(r, in.StoredEvent); err != nil {
 		return nil, err
 	}
 	isNeeded := len(in.route.Streams) == 0 && t.needs("", &in.Input)
@@ -122,10 +137,10 @@ func (l *inputLoop) admit(ctx context.Context, t *term, r *client.Record, in *ro
 
 // awaitInputs waits until a term has decided on or parked every input that the log has now, and returns it.
 func (l *inputLoop) awaitInputs(ctx context.Context) (*term, error) {
-	if len(l.definition.Inputs) == 0 {
+	if len(l.topics.inputs()) == 0 {
 		return l.owner.term.Load(), nil
 	}
-	end, err := l.topics.awaitEndOffsets(ctx, l.definition.Inputs, nil)
+	end, err := l.topics.awaitEndOffsets(ctx, l.topics.inputs(), nil)
 	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
 		if t := l.owner.term.Load(); t.topicIDs != nil && t.processed().Includes(end) {
 			return t, nil

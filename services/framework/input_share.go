@@ -27,7 +27,7 @@ func (l *inputLoop) isShared(t *term) bool {
 
 // readShare reads a term's inputs without the partitions that it can skip, until ctx ends.
 func (l *inputLoop) readShare(ctx context.Context, t *term) error {
-	aligned, err := l.alignedTopics(ctx, t, l.definition.Inputs)
+	aligned, err := l.alignedTopics(ctx, t, l.topics.inputs())
 	if err != nil {
 		return err
 	}

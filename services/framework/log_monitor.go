@@ -106,7 +106,7 @@ func (s *session) watchLog(ctx context.Context, folding client.Offsets) error {
 		}
 		err = cmp.Or(s.topics.checkIDs(ctx), checkPartitions(end, folding))
 		if t := s.owner.term.Load(); err == nil && tick%inputCheckTicks == 0 && t.topicIDs != nil {
-			end, _ = endOf(s.definition.Inputs) // The reader reports a failure.
+			end, _ = endOf(s.topics.inputs()) // The reader reports a failure.
 			err = checkPartitions(end, t.inputs.Checkpoints())
 		}
 		return err

@@ -40,7 +40,7 @@ func (m *migration) takeOver(ctx context.Context, t *term, local client.Offsets)
 		return err
 	}
 	m.shared.loadTracks(t)
-	end, err := m.topics.awaitEndOffsets(ctx, m.definition.Inputs, local)
+	end, err := m.topics.awaitEndOffsets(ctx, m.topics.inputs(), local)
 	if err != nil {
 		return err
 	}

@@ -85,7 +85,7 @@ func (m *migration) reconcile(ctx context.Context, t *term, local, end client.Of
 		return err
 	}
 	var moved map[state.Cause][]string
-	err := m.topics.retry(ctx, m.definition.Inputs, func() (err error) { moved, err = m.findMoved(ctx, t, from, end); return err })
+	err := m.topics.retry(ctx, m.topics.inputs(), func() (err error) { moved, err = m.findMoved(ctx, t, from, end); return err })
 	if err != nil || len(moved) == 0 {
 		return err
 	}
@@ -109,7 +109,7 @@ func (m *migration) findMoved(ctx context.Context, t *term, from, end client.Off
 	if from.Includes(end) || !tx.HasCauses() {
 		return nil, tx.Err()
 	}
-	stable, err := m.client.StableOffsets(ctx, m.definition.Inputs...) // A replay would wait for open transactions.
+	stable, err := m.client.StableOffsets(ctx, m.topics.inputs()...) // A replay would wait for open transactions.
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (m *migration) findMoved(ctx context.Context, t *term, from, end client.Off
 
 // replayRouted visits the retained inputs of a range that have a reaction, with the streams that they get.
 func (m *migration) replayRouted(ctx context.Context, t *term, from, to client.Offsets, visit func(*routedInput)) error {
-	start, err := m.client.StartOffsets(ctx, m.definition.Inputs...)
+	start, err := m.client.StartOffsets(ctx, m.topics.inputs()...)
 	if err != nil {
 		return err
 	}

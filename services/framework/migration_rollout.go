@@ -40,7 +40,7 @@ func (m *migration) endRollout(ctx context.Context, t *term) error {
 		return nil
 	}
 	var entries []checkpoints.Entry
-	if err := m.topics.retry(ctx, m.definition.Inputs, func() (err error) {
+	if err := m.topics.retry(ctx, m.topics.inputs(), func() (err error) {
 		entries, err = m.rewindMissed(ctx, t, current.Since.Within(t.topicIDs, m.definition.Topic), current.After)
 		return err
 	}); err != nil {
@@ -50,7 +50,7 @@ func (m *migration) endRollout(ctx context.Context, t *term) error {
 }
 
 func (m *migration) rewindMissed(ctx context.Context, t *term, since checkpoints.Checkpoint, after time.Time) (entries []checkpoints.Entry, err error) {
-	end, err := m.client.StableOffsets(ctx, m.definition.Inputs...)
+	end, err := m.client.StableOffsets(ctx, m.topics.inputs()...)
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func (l *inputLoop) releaseParked(ctx context.Context) {
 	r := release{inputLoop: l}
 	var err error
 	if r.caughtUp, err = l.awaitInputs(ctx); err == nil {
-		r.retained, err = l.topics.awaitStartOffsets(ctx, l.definition.Inputs)
+		r.retained, err = l.topics.awaitStartOffsets(ctx, l.topics.inputs())
 	}
 	if err == nil {
 		r.router = l.routes.newRouter() // The routes are open once there is a term.

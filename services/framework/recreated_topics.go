@@ -77,7 +77,10 @@ func (v *topicView) bindFolded(ctx context.Context, place string) error {
 // bindInputs ties the checkpoints to the ids of the input topics, and starts over in a topic that
 // has a new id. It must run before any input is read.
 func (v *topicView) bindInputs(ctx context.Context) error {
-	ids, err := v.awaitIDs(ctx, v.definition.Inputs)
+	if err := v.findInputs(ctx); err != nil || len(v.inputs()) == 0 {
+		return err
+	}
+	ids, err := v.awaitIDs(ctx, v.inputs())
 	if err != nil {
 		return err
 	}
@@ -118,6 +121,11 @@ func (v *topicView) checkIDs(ctx context.Context) error {
 	}
 	for topic, id := range ids {
 		if known, found := v.ids.Load(topic); found && known != id {
+			return recreated(topic)
+		}
+	}
+	for _, topic := range v.definition.Inputs { // The next session goes on without an input topic that was deleted.
+		if err == nil && ids[topic] == "" && v.id(topic) != "" && !slices.Contains(v.definition.foldedTopics(), topic) {
 			return recreated(topic)
 		}
 	}

@@ -169,6 +169,8 @@ func commandProblem(err error) error {
 		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
 	case errors.Is(err, personal.ErrUnavailable) && errors.Is(err, context.DeadlineExceeded):
 		return keyProblem(fmt.Errorf("%w; the command may still take effect, so restore the topic and retry with the same Idempotency-Key", err))
+	case errors.Is(err, errTimerDue):
+		return web.NewProblem(http.StatusServiceUnavailable, "%v; retry with the same Idempotency-Key", err).WithRetryAfter(1)
 	case errors.Is(err, ErrNotReady), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return web.NewProblem(http.StatusServiceUnavailable, "the command may or may not take effect (%v); retry with the same Idempotency-Key", err).WithRetryAfter(1)
 	}

@@ -263,7 +263,8 @@ func (s *Service) withStore(use func(store) error) error {
 // in the state. A command takes effect once per in.ID and stream; without an ID it takes effect each
 // time. A rejection is not an error: see Result.Refusal.
 //
-// A command waits up to three seconds for a service that is starting, and then fails with ErrNotReady.
+// A command waits up to three seconds for a service that is starting, and up to six for a due timer of its stream. It
+// then fails with ErrNotReady.
 func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, error) {
 	result, err := s.command(ctx, in)
 	result.version = 0 // Programs compare results with literals.
@@ -278,7 +279,7 @@ func (s *Service) command(ctx context.Context, in event.StoredEvent) (Result, er
 	if in.TraceParent == "" {
 		in.TraceParent = spans.TraceParent(ctx)
 	}
-	result, err := current.writer.submit(ctx, s.definition.Stream(in), in)
+	result, err := current.writer.command(ctx, s.definition.Stream(in), in)
 	if errors.Is(err, context.DeadlineExceeded) && current.writer.keyFailure.Load() != nil {
 		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -64,13 +65,19 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	routes := &inputRouter{env: e, topics: topics, shared: shared}
 	migration := &migration{env: e, topics: topics, shared: shared, routes: routes, skipStreamCheck: s.config.SkipStreamCheck}
 	writer := &streamWriter{env: e, folder: folder}
-	writer.queues = newStreamQueues(e.ctx, writer.decideTraced)
+	writer.queues = newStreamQueues(e.ctx, writer.decideInTurn)
 	owner := &ownership{env: e, topics: topics, shared: shared, folder: folder, routes: routes, migration: migration}
 	owner.term.Store(&term{inputs: progress.NewTracker(tx.Inputs())})
 	inputs := &inputLoop{
 		env: e, topics: topics, shared: shared, routes: routes, owner: owner, queues: writer.queues,
 		slots: make(chan struct{}, maxOpenInputs), releasing: make(chan struct{}, 1), eventStores: map[string]bool{},
 	}
+	var horizon *timers.Horizon
+	if len(s.definition.Inputs) > 0 {
+		horizon = timers.NewHorizon(timerInputs{inputs})
+	}
+	writer.holds = writer.newHolds(horizon)
+	inputs.held = writer.holds.Len
 	timers := &timerLoop{env: e, owner: owner, inputs: inputs, queues: writer.queues, alarm: alarm{wake: make(wakeup, 1)}}
 	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: timers}
 	for _, effect := range s.definition.Effects {
@@ -104,12 +111,13 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 	err := s.start(s.ctx, identity, first)
 	if err == nil {
 		s.spawn(s.maintain)
+		s.background.start(func() { s.writer.holds.Run(s.ctx) })
 		s.background.start(func() { s.losses.run(s.ctx) })
 		s.background.start(func() { s.watch.run(s.ctx) })
 		err = s.member.run(s.ctx, identity, s.routes.cohort)
 	}
 	s.fail(err)
-	s.writer.queues.close()
+	s.writer.close()
 	s.background.close()
 	if s.shared.producer != nil {
 		s.shared.producer.Close()

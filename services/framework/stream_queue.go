@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/google/uuid"
 	"go.opentelemetry.io/otel/trace"
@@ -15,6 +16,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -45,10 +47,13 @@ type task struct {
 	input Input
 	// wasParked says that the input was parked before.
 	wasParked bool
-	// callback is called once, with the result or the reason why no decision was taken.
+	// callback is called once, with the result or the reason why no decision was taken. A task without one only
+	// wakes its stream.
 	callback func(Result, error)
 	// abandoned is closed once the sender of a command has given up. It is nil for other inputs.
 	abandoned <-chan struct{}
+	// onHold is called whenever the task begins to wait for a timer. It may be nil.
+	onHold func()
 	// span is that of the decision; nil without tracing.
 	span trace.Span
 }
@@ -85,7 +90,9 @@ func (q *streamQueues) enqueue(stream string, t task) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
-		go t.callback(Result{}, ErrNotReady) // outside the lock; ends after the callback
+		if t.callback != nil {
+			go t.callback(Result{}, ErrNotReady) // outside the lock; ends after the callback
+		}
 		return
 	}
 	queue, running := q.queues[stream]
@@ -161,11 +168,21 @@ type streamWriter struct {
 	replays *streamReplays // nil unless the entity is divided
 
 	queues     *streamQueues
+	holds      *timers.Holds[*task]
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
 }
 
-// submit queues an input for its stream and waits for the result.
+// submit queues an input for its stream and waits for the result. The input waits for no timer.
 func (w *streamWriter) submit(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
+	return w.submitInTurn(ctx, stream, in, timers.Turn{})
+}
+
+// command is submit for an input that follows the timers which are due now.
+func (w *streamWriter) command(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
+	return w.submitInTurn(ctx, stream, in, timers.Turn{At: w.now(), Deadline: time.Now().Add(maxTimerWait)})
+}
+
+func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in event.StoredEvent, turn timers.Turn) (Result, error) {
 	type outcome struct {
 		result Result
 		err    error
@@ -177,7 +194,7 @@ func (w *streamWriter) submit(ctx context.Context, stream string, in event.Store
 	}
 	finished := make(chan outcome, 1)
 	w.queues.enqueue(stream, task{
-		input:     Input{StoredEvent: in},
+		input:     Input{StoredEvent: in, turn: turn},
 		abandoned: ctx.Done(),
 		callback:  func(result Result, err error) { finished <- outcome{result, err} },
 	})
@@ -210,7 +227,7 @@ func (w *streamWriter) submitInitial(ctx context.Context, commands []event.Store
 // decide drafts a decision, appends its events and waits until they are folded. It retries until that succeeds or the
 // session ends.
 func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) {
-	if tasks = w.parkBehind(stream, tasks); len(tasks) == 0 {
+	if tasks = w.holdBehind(stream, w.parkBehind(stream, tasks)); len(tasks) == 0 {
 		return
 	}
 	var keyFailure *error
@@ -276,6 +293,11 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 			t.callback(Result{}, err)
 			continue
 		}
+		if i == len(results) {
+			w.hold(stream, t)
+			w.decide(ctx, stream, tasks[i+1:])
+			return
+		}
 		t.callback(results[i], nil)
 	}
 }
@@ -283,14 +305,21 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 // withoutAbandoned ends the commands whose senders have given up, so that they do not pile up during an outage.
 func withoutAbandoned(tasks []task) []task {
 	return slices.DeleteFunc(slices.Clone(tasks), func(t task) bool {
-		select {
-		case <-t.abandoned:
-			t.callback(Result{}, ErrNotReady)
-			return true
-		default:
+		if !t.isAbandoned() {
 			return false
 		}
+		t.callback(Result{}, ErrNotReady)
+		return true
 	})
+}
+
+func (t *task) isAbandoned() bool {
+	select {
+	case <-t.abandoned:
+		return true
+	default:
+		return false
+	}
 }
 
 var (
@@ -318,8 +347,8 @@ func isInputError(kind string) bool {
 	return false
 }
 
-// decideOnce returns one result per task. It reports and records nothing that is based on a state
-// which the log has not confirmed.
+// decideOnce returns one result per task, up to the first that has to wait for a timer. It reports and records nothing
+// that is based on a state which the log has not confirmed.
 func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []task) ([]Result, error) {
 	if ctx.Err() != nil { // An earlier input may have no decision, and a watermark must not pass it.
 		return nil, context.Cause(ctx)
@@ -347,7 +376,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 		return nil, err
 	}
 	w.core.Confirm(&draft)
-	results := make([]Result, len(tasks))
+	results := make([]Result, len(draft.Verdicts))
 	var rejected []state.RejectedInput
 	version := int64(draft.Expected)
 	for i, verdict := range draft.Verdicts {

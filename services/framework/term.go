@@ -104,6 +104,10 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 	if err := o.topics.bindInputs(ctx); err != nil {
 		return nil, err
 	}
+	inputs := o.topics.inputs()
+	if len(inputs) == 0 {
+		return assigned, nil
+	}
 	o.localMu.Lock()
 	local, err := o.localCheckpoint()
 	o.localMu.Unlock()
@@ -114,14 +118,14 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 	if o.routes.log != nil {
 		t.routesID = o.routes.log.ID()
 	}
-	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
+	for _, topic := range slices.Concat(inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = o.topics.id(topic)
 	}
 	o.shared.loadTracks(t)
 	if err := o.migration.takeOver(ctx, t, local); err != nil {
 		return nil, err
 	}
-	start, err := o.topics.awaitStartOffsets(ctx, d.Inputs)
+	start, err := o.topics.awaitStartOffsets(ctx, inputs)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +135,7 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 	if local, _, err = o.beginCopies(ctx, start); err != nil {
 		return nil, err
 	}
-	end, err := o.topics.awaitEndOffsets(ctx, d.Inputs, local)
+	end, err := o.topics.awaitEndOffsets(ctx, inputs, local)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -24,6 +25,7 @@ type topicView struct {
 	clusterID string   // marked with its history; set before any other goroutine of the session starts
 	place     string   // what an operator has to delete to rebuild the state; likewise
 	monitor   logMonitor
+	existing  atomic.Pointer[[]string] // the result of inputs; nil before the first term
 }
 
 // retry repeats a request about some topics until it succeeds, asks for a restart, or ctx ends.
@@ -55,7 +57,7 @@ func (v *topicView) reportFailure(ctx context.Context, err error, topics ...stri
 				return
 			}
 			if ids[topic] == "" {
-				v.notices.reportStall(fmt.Sprintf("topic %s does not exist: create it, or start the service that owns it", topic))
+				v.reportMissing(topic)
 				return
 			}
 		}
@@ -152,7 +154,7 @@ func (v *topicView) poll(ctx context.Context, from client.Offsets, limit int, vi
 				return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log; %s: %w", v.definition.Name, v.stepAfterRemoval(from), err)
 			}
 			v.monitor.recordReadError(v.now(), err)
-			v.reportFailure(ctx, err, slices.Concat(v.definition.foldedTopics(), v.definition.Inputs)...)
+			v.reportFailure(ctx, err, slices.Concat(v.definition.foldedTopics(), v.inputs())...)
 			if err := sleep(ctx, retryBackoff); err != nil {
 				return err
 			}

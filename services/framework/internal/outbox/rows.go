@@ -115,12 +115,17 @@ func remove(tx *state.Tx, stream string, e *Entry) {
 func (e *Entry) put(tx *state.Tx, stream string) {
 	if entries.Put(tx, *e, stream, e.Key); e.Due != nil {
 		alarms.Put(tx, Alarm{e.Key, *e.Due, e.Correlation, e.TraceParent}, e.alarmKey(stream)...)
+		if e.Number >= shortQueue {
+			dueKeys.Put(tx, e.Key, e.dueKey(stream)...)
+		}
 	}
 }
 
 func (e *Entry) deleteAlarm(tx *state.Tx, stream string) {
 	if e.Due != nil {
-		alarms.Delete(tx, e.alarmKey(stream)...)
+		if alarms.Delete(tx, e.alarmKey(stream)...); e.Number >= shortQueue {
+			dueKeys.Delete(tx, e.dueKey(stream)...)
+		}
 	}
 }
 

@@ -25,6 +25,9 @@ type partitionKey struct {
 type openInputs struct {
 	next  int64 // offset after the newest started input
 	queue []openInput
+	// queued is the offset after the inputs that all their streams have got, and queuedTime the time of the last one.
+	queued     int64
+	queuedTime time.Time
 }
 
 type openInput struct {
@@ -38,7 +41,7 @@ func NewTracker(from client.Offsets) *Tracker {
 	t := &Tracker{partitions: map[partitionKey]*openInputs{}}
 	for topic, offsets := range from {
 		for partition, next := range offsets {
-			t.partitions[partitionKey{topic, int32(partition)}] = &openInputs{next: next}
+			t.partitions[partitionKey{topic, int32(partition)}] = &openInputs{next: next, queued: next}
 		}
 	}
 	return t
@@ -105,5 +108,53 @@ func (t *Tracker) Pass(topic string, partition int32, next int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.partitions[partitionKey{topic, partition}]
-	p.next = max(p.next, next)
+	p.next, p.queued = max(p.next, next), max(p.queued, next)
+}
+
+// Queue notes that some started inputs have reached the queues of all their streams.
+func (t *Tracker) Queue(records []client.Record) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for run := range PartitionRuns(records) {
+		last := &run[len(run)-1]
+		p := t.partitions[partitionKey{last.Topic, last.Partition}]
+		p.queued, p.queuedTime = last.Offset+1, last.Time
+	}
+}
+
+// Queued returns the offsets below which all inputs have reached their queues.
+func (t *Tracker) Queued() client.Offsets {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	offsets := client.Offsets{}
+	for key, p := range t.partitions {
+		offsets.Set(key.topic, key.partition, p.queued)
+	}
+	return offsets
+}
+
+// A Cursor is the place in a partition up to which the inputs have reached their queues.
+type Cursor struct {
+	Topic     string
+	Partition int32
+	Next      int64
+	Time      time.Time // of the last input; zero before the first
+}
+
+// Slowest returns the cursor with the earliest time among those that are below some offsets, if there is one.
+func (t *Tracker) Slowest(end client.Offsets) (slowest Cursor, found bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for topic, offsets := range end {
+		for partition, offset := range offsets {
+			c := Cursor{Topic: topic, Partition: int32(partition)}
+			if p := t.partitions[partitionKey{topic, c.Partition}]; p != nil {
+				c.Next, c.Time = p.queued, p.queuedTime
+			}
+			if c.Next < offset && (!found || c.Time.Before(slowest.Time)) {
+				slowest, found = c, true
+			}
+		}
+	}
+	return slowest, found
 }

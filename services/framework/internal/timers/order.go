@@ -1,0 +1,55 @@
+package timers
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A Turn is the place of an input among the timers of its stream. An input with the zero value waits for no timer.
+type Turn struct {
+	// At is when the input was written or sent. The timers that were due by then come first.
+	At time.Time
+	// Topic and Partition are those of a record. The records of one partition never overtake each other.
+	Topic     string
+	Partition int32
+	// Deadline ends the wait of a command. It is zero for other inputs.
+	Deadline time.Time
+	// Behind is the timer that the input has to wait for, once Order has found one.
+	Behind *Timer
+
+	tried []Timer // timers that had their turn and have stayed pending
+}
+
+// An Order compares the inputs of one stream with its timers, within one transaction.
+type Order struct {
+	Tx     *state.Tx
+	Names  []Name
+	Stream string
+	Now    time.Time
+
+	isQuiet bool // No timer is due by Now, so the inputs of a batch share one lookup.
+}
+
+// Changed tells the order that a decision has started, moved or ended timers.
+func (o *Order) Changed() { o.isQuiet = false }
+
+// Blocks reports whether a timer has to fire before an input, and sets the turn's Behind to the earliest such timer.
+func (o *Order) Blocks(turn *Turn) bool {
+	if turn.Behind = nil; o.isQuiet || turn.At.IsZero() {
+		return false
+	}
+	o.isQuiet = true
+	for _, name := range o.Names {
+		e, found := outbox.FirstDue(o.Tx, name.Effect, o.Stream, o.Now, func(e *outbox.Entry) bool {
+			o.isQuiet = false
+			return !slices.ContainsFunc(turn.tried, func(t Timer) bool { return t.Key == e.Key && t.Due.Equal(*e.Due) })
+		})
+		if found && !e.Due.After(turn.At) && (turn.Behind == nil || e.Due.Before(turn.Behind.Due)) {
+			turn.Behind = &Timer{name, outbox.Alarm{Key: e.Key, Due: *e.Due, Correlation: e.Correlation, TraceParent: e.TraceParent}, o.Stream}
+		}
+	}
+	return turn.Behind != nil
+}

@@ -1,0 +1,167 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/timers"
+	"github.com/stela-db/stela/services/state"
+)
+
+// maxTimerWait is how long a command waits for a due timer. It outlasts the takeover from a dead instance.
+const maxTimerWait = 6 * time.Second
+
+var (
+	errTimerDue         = fmt.Errorf("%w: a timer of the stream is due, and waits for earlier inputs", ErrNotReady)
+	errWaitsForParked   = errors.New("the timer waits for a parked input")
+	errStopsBeforeTimer = fmt.Errorf("%w: it stops before a timer of the stream has fired", ErrNotReady)
+)
+
+// timerInput returns the input for the decision on a timer.
+func timerInput(t *timers.Timer) Input {
+	return Input{turn: t.Turn(), StoredEvent: event.StoredEvent{
+		Partition: -1, Offset: -1, Version: -1, Stream: t.Stream, Type: t.Declared, Time: t.Due.UTC(),
+		ID: t.Key, Correlation: t.Correlation, TraceParent: t.TraceParent, Data: named{t.Declared, dueTimer{t.Declared}},
+	}}
+}
+
+func (in *Input) isTimer() bool {
+	data, _ := in.Data.(named)
+	_, isTimer := data.value.(dueTimer)
+	return isTimer
+}
+
+// recordTurn returns the turn of an input from a topic. Its writer's clock may be ahead, and must not make a timer early.
+func (in *Input) recordTurn(now time.Time) timers.Turn {
+	turn := timers.Turn{At: in.record.Time, Topic: in.record.Topic, Partition: in.record.Partition}
+	if turn.At.After(now) || turn.At.IsZero() {
+		turn.At = now
+	}
+	return turn
+}
+
+// TimerBefore returns the input of the earliest timer that has to fire before a stream decides on an input at a
+// time, if there is one. Decide leaves that order to its caller.
+func (c *Core) TimerBefore(stream string, in Input, now time.Time) (timer Input, found bool, err error) {
+	turn := timers.Turn{At: now}
+	if _, isResponse := in.response(); isResponse || in.Outcome {
+		return Input{}, false, nil
+	} else if in.record != nil {
+		turn = in.recordTurn(now)
+	} else if in.isTimer() {
+		turn = in.turn
+	}
+	tx := c.database.Begin()
+	defer tx.Discard()
+	if order := c.orderOf(tx, stream, now); order.Blocks(&turn) {
+		timer, found = timerInput(turn.Behind), true
+	}
+	return timer, found, tx.Err()
+}
+
+func (c *Core) orderOf(tx *state.Tx, stream string, now time.Time) timers.Order {
+	return timers.Order{Tx: tx, Names: c.timers, Stream: stream, Now: now}
+}
+
+// Turn implements timers.Task.
+func (t *task) Turn() *timers.Turn { return &t.input.turn }
+
+// decideInTurn is the work of the stream queues. It ends with the held tasks whose wait is over.
+func (w *streamWriter) decideInTurn(ctx context.Context, stream string, tasks []task) {
+	if len(w.core.timers) == 0 {
+		w.decideTraced(ctx, stream, tasks)
+		return
+	}
+	tasks = slices.DeleteFunc(tasks, func(t task) bool { return t.callback == nil }) // Those have only woken the stream.
+	for i := range tasks {
+		if in := &tasks[i].input; in.record != nil {
+			in.turn = in.recordTurn(w.now())
+		}
+	}
+	w.decideTraced(ctx, stream, tasks)
+	for held := w.holds.Take(stream); held != nil; held = w.holds.Take(stream) {
+		for chunk := range slices.Chunk(held, maxBatchInputs) {
+			batch := make([]task, len(chunk))
+			for i, t := range chunk {
+				batch[i] = *t
+			}
+			w.decide(ctx, stream, batch)
+		}
+	}
+}
+
+// holdBehind holds the tasks that must not overtake held ones, ends the timers that wait for a parked input, and
+// returns the other tasks.
+func (w *streamWriter) holdBehind(stream string, tasks []task) []task {
+	if len(w.core.timers) == 0 || w.holds.Len() == 0 && w.core.parkedInputs.Load() == 0 {
+		return tasks
+	}
+	remaining := make([]task, 0, len(tasks))
+	for i := range tasks {
+		switch t := &tasks[i]; {
+		case t.input.isTimer() && w.core.hasParkedInput(stream, t.input.Time):
+			t.callback(Result{}, errWaitsForParked)
+		case !w.holds.Blocks(stream, t.Turn()):
+			remaining = append(remaining, *t)
+		default:
+			w.hold(stream, *t)
+		}
+	}
+	return remaining
+}
+
+// hold lets a task wait for a timer, unless it is a command whose time is up.
+func (w *streamWriter) hold(stream string, t task) {
+	if deadline := t.input.turn.Deadline; !deadline.IsZero() && time.Now().After(deadline) || t.isAbandoned() {
+		t.callback(Result{}, errTimerDue)
+		return
+	}
+	if t.onHold != nil {
+		t.onHold()
+	}
+	w.holds.Add(stream, &t)
+}
+
+// fire queues a timer. The queue logs a failure, and the timer then stays pending.
+func (w *streamWriter) fire(t timers.Timer, done func(failed bool)) {
+	w.queues.enqueue(t.Stream, task{input: timerInput(&t), callback: func(result Result, err error) {
+		w.holds.Fired(t, result.Wrote)
+		done(errors.Is(err, errUndecidable) || errors.Is(err, errRejected))
+	}})
+}
+
+// newHolds returns the holds of the writer's queues.
+func (w *streamWriter) newHolds(horizon *timers.Horizon) *timers.Holds[*task] {
+	fire := func(t timers.Timer) { w.fire(t, func(bool) {}) }
+	return timers.NewHolds[*task](horizon, fire, func(stream string) { w.queues.enqueue(stream, task{}) })
+}
+
+// close ends all tasks, and rejects further ones.
+func (w *streamWriter) close() {
+	w.queues.close()
+	for _, t := range w.holds.Close() {
+		t.callback(Result{}, errStopsBeforeTimer)
+	}
+}
+
+// hasParkedInput reports whether an input that was written before a time waits for a stream. An input that cannot be
+// decoded names no stream, so its key stands for one.
+func (c *Core) hasParkedInput(stream string, before time.Time) bool {
+	if c.parkedInputs.Load() == 0 {
+		return false
+	}
+	tx := c.database.Begin()
+	defer tx.Discard()
+	for _, topic := range append([]string{c.definition.Topic}, c.definition.Inputs...) {
+		for p := range tx.Parked(state.ParkedInputs, state.Stream{Topic: topic, Key: stream}) {
+			if p.Time.Before(before) {
+				return true
+			}
+		}
+	}
+	return tx.Err() != nil
+}

@@ -1,0 +1,235 @@
+package framework
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/web"
+)
+
+// A diary notes the order of the decisions of each stream. It runs in the house of a gym.
+type diary struct {
+	*gym
+	topics   []string // that it reacts to
+	divided  bool
+	isBroken atomic.Bool // The handlers fail on the text "broken".
+}
+
+type (
+	diaryEntry struct{ Text string }
+	diaryAlarm struct {
+		Text string
+		Due  time.Time
+	}
+)
+
+func withDiary(t *testing.T, topics []string, test func(*diary)) {
+	withGym(t, func(g *gym) {
+		d := &diary{gym: g, topics: topics}
+		d.isBroken.Store(true)
+		g.must(g.log.CreateTopics(g.t.Context(), client.Topic{Name: "mail", Partitions: 2}))
+		test(d)
+	})
+}
+
+func (d *diary) start(place int) {
+	d.t.Helper()
+	d.must(d.deploy(place, auction{arrange: func([]Component) []Component {
+		c := NewEntity[[]string]("gym")
+		if c.SetTopic("gym", 2); d.divided {
+			c.Divide()
+		}
+		Event(c, "noted", func(s *[]string, e diaryEntry) { *s = append(*s, e.Text) })
+		note := func(decider *Decider, _ []string, e diaryEntry) error {
+			switch {
+			case e.Text == "broken" && d.isBroken.Load():
+				return errors.New("a bug")
+			case e.Text == "refused":
+				return Refuse("no")
+			case e.Text == "":
+				return nil
+			}
+			return decider.Append(e)
+		}
+		alarm := NewTimer(c, "alarm", note)
+		Command(c, "note", note)
+		Command(c, "set", func(decider *Decider, _ []string, alarms []diaryAlarm) error {
+			for _, a := range alarms {
+				alarm.Start(decider, a.Due, diaryEntry{a.Text})
+			}
+			return nil
+		})
+		for _, topic := range d.topics {
+			On(c, topic, "", nil, note)
+		}
+		return []Component{c}
+	}}, false))
+}
+
+func (d *diary) set(stream, text string, after time.Duration) {
+	d.t.Helper()
+	d.command(0, stream, "set", []diaryAlarm{{text, time.Now().Add(after)}})
+}
+
+func (d *diary) writer(options ...kgo.Opt) *kgo.Client {
+	kafka, err := kgo.NewClient(append(options, kgo.SeedBrokers("n:9092"), kgo.Dialer(d.dial), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	d.must(err)
+	return kafka
+}
+
+func letter(topic string, partition int32, stream, text string) *kgo.Record {
+	return &kgo.Record{Topic: topic, Partition: partition, Key: []byte(stream), Value: fmt.Appendf(nil, `{"Text":%q}`, text)}
+}
+
+func (d *diary) write(records ...*kgo.Record) {
+	d.t.Helper()
+	kafka := d.writer()
+	defer kafka.Close()
+	d.must(kafka.ProduceSync(d.t.Context(), records...).FirstErr())
+}
+
+func (d *diary) expect(stream, want string) {
+	d.t.Helper()
+	d.eventually(func() error {
+		var texts []string
+		_, err := d.instances[0].Load().ops.web.Do(d.t.Context(), web.Call{Path: "/gym/" + stream, Into: &texts})
+		if got := strings.Join(texts, " "); got != want {
+			return errors.Join(fmt.Errorf("%s has %q, want %q", stream, got, want), err)
+		}
+		return nil
+	})
+}
+
+// diaryStreams has one stream of each partition.
+func diaryStreams() []string {
+	streams := make([]string, 2)
+	for i := 0; slices.Contains(streams, ""); i++ {
+		streams[client.PartitionOf(fmt.Sprint("s", i), 2)] = fmt.Sprint("s", i)
+	}
+	return streams
+}
+
+func TestLateTimersKeepTheirPlaceAmongInputs(t *testing.T) {
+	// With the fillers, so many inputs wait that the service has to read single partitions.
+	for _, fillers := range []int{0, maxHeldInputs + 3*paceRecords} {
+		withDiary(t, []string{"mail"}, func(d *diary) {
+			d.start(0)
+			for _, stream := range []string{"a", "b"} {
+				d.set(stream, "second", 20*time.Second)
+				d.set(stream, "first", 10*time.Second)
+			}
+			d.stop(0)
+			d.write(letter("mail", 0, "a", "early"), letter("mail", 1, "b", "early"))
+			time.Sleep(15 * time.Second)
+			for partition, stream := range []string{"b", "a"} {
+				var records []*kgo.Record
+				for range fillers * (1 - partition) {
+					records = append(records, letter("mail", 0, stream, ""))
+				}
+				d.write(append(records, letter("mail", int32(partition), stream, "between"))...)
+			}
+			time.Sleep(10 * time.Second)
+			d.write(letter("mail", 0, "a", "late"), letter("mail", 1, "b", "late"))
+			d.start(0)
+			d.expect("a", "early first between second late")
+			d.expect("b", "early first between second late")
+		})
+	}
+}
+
+func TestCommandsFollowDueTimers(t *testing.T) {
+	for _, topics := range [][]string{nil, {"mail"}} {
+		withDiary(t, topics, func(d *diary) {
+			d.divided = topics != nil
+			d.start(0)
+			d.start(1)
+			for place, stream := range slices.Concat(diaryStreams(), diaryStreams()) {
+				// The due timer is the last of a long queue.
+				alarms := slices.Repeat([]diaryAlarm{{"never", time.Now().Add(time.Hour)}}, 20)
+				d.command(place/2, stream, "set", append(alarms, diaryAlarm{"timer", time.Now().Add(time.Second)}))
+				time.Sleep(time.Second)
+				d.command(place/2, stream, "note", diaryEntry{"command"})
+			}
+			for _, stream := range diaryStreams() {
+				d.expect(stream, "timer command timer command")
+			}
+		})
+	}
+}
+
+func TestOnlyStreamsWithDueTimersWait(t *testing.T) {
+	withDiary(t, []string{"mail"}, func(d *diary) {
+		d.start(0)
+		kafka := d.writer(kgo.TransactionalID("slow"), kgo.TransactionTimeout(5*time.Minute))
+		defer kafka.Close()
+		d.must(kafka.BeginTransaction())
+		d.must(kafka.ProduceSync(d.t.Context(), letter("mail", 0, "a", "early")).FirstErr())
+		d.set("a", "timer", time.Second)
+		d.set("b", "timer", time.Hour)
+		time.Sleep(2 * time.Second)
+		d.write(letter("mail", 1, "a", "late"), letter("mail", 1, "b", "input"))
+		d.expect("b", "input")
+		d.command(0, "b", "note", diaryEntry{"command"})
+
+		_, err := d.instances[0].Load().ops.web.Do(d.t.Context(), web.Call{
+			Method: http.MethodPost, Path: "/gym/a/note", Headers: map[string]string{"Idempotency-Key": "k"}, Body: diaryEntry{"command"},
+		})
+		if problem, ok := errors.AsType[*web.Problem](err); !ok || problem.Status != http.StatusServiceUnavailable || !strings.Contains(problem.Detail, "timer") {
+			t.Errorf("got %v, want 503", err)
+		}
+		//OVERDUE
+		d.must(kafka.EndTransaction(d.t.Context(), kgo.TryCommit))
+		d.expect("a", "early timer late")
+	})
+}
+
+func TestStuckTimersBlockNothing(t *testing.T) {
+	withDiary(t, []string{"mail"}, func(d *diary) {
+		d.start(0)
+		d.start(1)
+		d.awaitStatus(0, func(s Status) bool { return s.OwnedPartitions == 1 })
+		for _, stream := range diaryStreams() {
+			d.set(stream, "broken", time.Second)
+			d.set(stream, "timer", 2*time.Second)
+			time.Sleep(2 * time.Second)
+			d.command(0, stream, "note", diaryEntry{"command"})
+			d.write(letter("mail", 0, stream, "input"))
+			d.expect(stream, "timer command input")
+		}
+		//PARKED
+		d.isBroken.Store(false)
+		for _, stream := range diaryStreams() {
+			d.expect(stream, "timer command input broken")
+		}
+	})
+}
+
+func TestTimersGoOnWithoutAnInputTopic(t *testing.T) {
+	for _, topics := range [][]string{{"disputes"}, {"disputes", "mail"}} {
+		withDiary(t, topics, func(d *diary) {
+			d.start(0)
+			want := "timer"
+			if len(topics) > 1 {
+				d.write(letter("mail", 0, "a", "early"))
+				want = "early timer"
+			}
+			d.set("a", "timer", time.Second)
+			d.expect("a", want)
+			d.awaitStatus(0, func(s Status) bool { return strings.Contains(s.Detail, "disputes does not exist") })
+
+			d.set("a", "timer", 200*time.Millisecond)
+			d.must(d.log.CreateTopics(d.t.Context(), client.Topic{Name: "disputes", Partitions: 1}))
+			d.write(&kgo.Record{Topic: "disputes", Key: []byte("a"), Value: []byte(`{"Text":"dispute"}`), Timestamp: time.Now().Add(-time.Second)})
+			d.expect("a", want+" dispute timer")
+		})
+	}
+}
