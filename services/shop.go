@@ -77,6 +77,9 @@ type Config struct {
 	Client client.Config
 	// Certs is a folder with certificates for the roles' own listeners, see client.ReadCertificates; "": they do not speak TLS.
 	Certs string
+	// Insecure lets other machines reach the roles although they do not require TLS and a login. A Listen of
+	// your own has the same effect.
+	Insecure bool
 	// Data has a subdirectory for each role. Default: DefaultData.
 	Data string
 	// FS is the file system of Data. Default: the operating system's.
@@ -225,6 +228,14 @@ func Run(ctx context.Context, config Config) error {
 	config = config.withDefaults()
 	if err := config.Validate(); err != nil {
 		return err
+	}
+	if !config.Insecure && config.Listen == nil {
+		err := gatekeeper.CheckExposure(ctx, config.Client, config.Address, config.Certs != "")
+		if errors.Is(err, gatekeeper.ErrExposed) {
+			return fmt.Errorf("%w; use --certs and a login on a secured cluster, or add --insecure (Config.Insecure) to let everybody do everything", err)
+		} else if err != nil || ctx.Err() != nil {
+			return err
+		}
 	}
 	if onDisk {
 		private.CheckDataDirectory(config.Data, config.Logger)

@@ -38,6 +38,7 @@ type up struct {
 	logLevel string
 	logForm  string
 	provider bool
+	insecure bool
 	calls    int
 	timeout  time.Duration
 	delay    time.Duration
@@ -68,6 +69,7 @@ later use the one that is already running.
 	flags := cmd.Flags()
 	flags.StringSliceVar(&u.roles, "role", nil, "`services` to run, comma separated (default all)")
 	flags.StringSliceVar(&u.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
+	flags.BoolVar(&u.insecure, "insecure", false, "let other machines connect without TLS or authentication")
 	flags.StringVar(&u.currency, "currency", event.DefaultCurrency, "currency `code` of the price list")
 	flags.StringToStringVar(&u.prices, "price", nil, "a price as `SKU=AMOUNT`, such as TEA=4.50")
 	flags.StringToInt64Var(&u.stock, "stock", nil, "opening stock as `SKU=PIECES`, received at the first start")
@@ -116,7 +118,7 @@ func (u *up) servicesConfig() (services.Config, error) {
 		return config, err
 	}
 	config.Logger, config.Roles, config.Currency, config.Opening = logger, u.roles, u.currency, u.stock
-	config.NewProvider, config.AllowedHosts = u.provider, u.hosts
+	config.NewProvider, config.AllowedHosts, config.Insecure = u.provider, u.hosts, u.insecure
 	config.PaymentCalls, config.PSPDelay, config.PaymentTimeout = u.calls, u.delay, u.timeout
 	switch {
 	case u.calls < 1:

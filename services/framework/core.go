@@ -32,7 +32,8 @@ type Core struct {
 	database   *state.Database
 	decoders   map[string]event.Decoder
 	openErr    error  // from NewCore; every fold and decision fails with it
-	outdated   bool   // see Outdated
+	outdated   bool   // the rows were folded for other declarations or another StateVersion
+	otherBuild bool   // another build has folded rows, and no StateVersion vouches for them
 	unmarked   bool   // version 0.6 may have folded the state; see outboxMark
 	foldID     string // stands for the declarations and the version in the attribute "effects"
 
@@ -57,6 +58,14 @@ type Core struct {
 
 // NewCore returns a core on a database, which it resets if it has another StateVersion.
 func NewCore(definition Definition, database *state.Database) *Core {
+	err := database.SetVersion(definition.StateVersion)
+	c := openCore(definition, database)
+	c.openErr = cmp.Or(err, c.openErr)
+	return c
+}
+
+// openCore is NewCore for a caller that first has to find out whether the log can rebuild the state.
+func openCore(definition Definition, database *state.Database) *Core {
 	c := &Core{definition: definition, database: database, ledger: &progress.Ledger{}, decoders: map[string]event.Decoder{}}
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
@@ -70,9 +79,7 @@ func NewCore(definition Definition, database *state.Database) *Core {
 		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), progress.TagLength)
 		c.topicTags[r.Topic] += c.tags[r]
 	}
-	if c.openErr = database.SetVersion(definition.StateVersion); c.openErr == nil {
-		c.openErr = c.checkShape()
-	}
+	c.openErr = cmp.Or(c.checkBuild(), c.checkShape())
 	tx := database.Begin()
 	defer tx.Discard() // the next transaction reports the error again
 	c.parkedEvents.Store(tx.CountParked(state.ParkedEvents))

@@ -49,8 +49,8 @@ type Definition struct {
 	// gets no later event of that stream. Without Erase the rows stay until the state is deleted, and
 	// differ from those of a rebuild. See also RefusalErased.
 	Erase func(tx *state.Tx, topic, stream string)
-	// StateVersion is raised when Fold writes other rows than before. A service whose database has
-	// another version folds its topics again from the start.
+	// StateVersion is 0 for a state that belongs to the build which has folded it. With another number, all
+	// builds of that number share their states, so it has to be raised when Fold writes other rows than before.
 	StateVersion int
 	// Partitioned are those of the folded topics in which events of different streams never touch
 	// the same row. Their partitions are folded in parallel.
@@ -73,6 +73,9 @@ type Definition struct {
 	// sampleOf returns a function that evaluates all conditions for a stream's present state, or nil if it has none.
 	// The field is nil without a Call, a Timer or a Timeout.
 	sampleOf func(tx *state.Tx, stream string) (evaluate func() map[string]string)
+
+	// build takes the place of the executable's hash, so that a test can play several builds.
+	build string
 
 	external *External // nil unless the rows are in a database that the instances share
 

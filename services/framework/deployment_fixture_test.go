@@ -20,6 +20,8 @@ type (
 // An auction says how a release differs from the first one of a program in which lots are sold,
 // invoices charge for them, and a read model adds up the prices.
 type auction struct {
+	build string // stands for the executable; "" is that of the test
+
 	lots, invoices, totals string // the components' names
 	call, timer            string // "-" leaves it out
 	tune                   []func(*Effect)

@@ -121,7 +121,7 @@ func (h *house) deploy(place int, a auction, keepDisk bool) (err error) {
 	}
 	config := Config{
 		Client: h.connect(), Address: host + ":80", Listen: h.pipes.Host(host).Listen,
-		State: state.Config{FS: i.disk, Dir: "data"}, Logger: slog.New(slog.DiscardHandler),
+		State: state.Config{FS: i.disk, Dir: "data"}, Logger: slog.New(slog.DiscardHandler), build: a.build,
 	}
 	ctx, cancel := context.WithCancel(h.t.Context())
 	exit := make(chan error, 1)

@@ -300,7 +300,7 @@ func TestCallsOfAChangedFoldWaitForItsVersion(t *testing.T) {
 		for _, stream := range streams {
 			d.command(1, stream, "open", nil)
 		}
-		d.expectPlan(old, "status 0", "parcels: safe\nsafe does not cover changes to code")
+		d.expectPlan(old, "status 0", "parcels: safe\neach instance")
 		d.expectPlan(forgotten, "status 1", "asks for call charge at other events than the log records, so a fold or a condition has changed (8, ", "timer remind", "raise SetStateVersion")
 		d.must(d.deploy(0, d.release(forgotten), false))
 		d.expectStatus(0, "raise SetStateVersion")

@@ -68,7 +68,7 @@ func changedComponents() []change {
 		{"read a renamed entity by its new name", auction{lots: "items", sells: renamedLots, bills: billing("items", "sold")}, `!read topic "lots"`, ""},
 		{"rename a topic", auction{before: inTopic("bills")}, `!c.SetTopic("invoices"`, ""},
 		{"rename a read model", auction{totals: "sums"}, "sums: new\n", ""},
-		{"rename a read model, declared", auction{totals: "sums", projects: func(m *ReadModel[int]) { m.RenamedFrom("totals"); projecting("sold")(m) }}, "sums: safe\nsafe does not cover changes to code", ""},
+		{"rename a read model, declared", auction{totals: "sums", projects: func(m *ReadModel[int]) { m.RenamedFrom("totals"); projecting("sold")(m) }}, "sums: safe\neach instance of a new build folds", ""},
 		{"retype a state", auction{arrange: func(all []Component) []Component {
 			m := NewReadModel[soldLot]("totals")
 			Project(m, "lots", "sold", nil, func(s *soldLot, e soldLot) { *s = e })

@@ -97,10 +97,9 @@ func (c *Entity[S]) SetTopic(name string, partitions int32) {
 	c.topic, c.hasOwnTopic = client.EventStoreTopic(name, partitions), true
 }
 
-// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold, of a
-// condition or of a call's request, and each instance folds its state again at its next start. A change to
-// the type of the state, of Rows or of an event, or a new timer or call, has that effect by itself. Calls keep
-// the keys and outcomes that their events record, and timers that have fired stay so.
+// SetStateVersion keeps the state of a long history across builds. Without it, an instance folds its state
+// again whenever its executable has changed. With a number other than 0, it does so only when the number or a
+// declaration changes, so raise the number after every change to the code of a fold.
 func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no

@@ -54,8 +54,10 @@ func (l *inputLoop) finish(ctx context.Context, t *term, r *client.Record) error
 // forgetErased removes the parked and rejected copies of the inputs before a version, which a marker erases.
 func (l *inputLoop) forgetErased(ctx context.Context, r *client.Record, before int64) error {
 	c, key := l.core, string(r.Key)
-	if !c.hasCopies() {
-		return nil
+	if !c.hasCopies() { // The files may still have a copy that was released or dropped.
+		tx := c.database.Begin()
+		tx.NoteErasure(positionOf(r))
+		return tx.Commit()
 	}
 	kept, err := l.topics.firstKept(ctx, r, before)
 	if err != nil {
@@ -69,6 +71,7 @@ func (l *inputLoop) forgetErased(ctx context.Context, r *client.Record, before i
 	}
 	tx := c.database.Begin()
 	tx.EraseRejected(state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: kept}, key)
+	tx.NoteErasure(positionOf(r))
 	return errors.Join(err, tx.Commit())
 }
 

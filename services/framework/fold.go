@@ -150,6 +150,11 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 		}, r.Topic, e.Stream)
 	}
 	c.rememberCause(tx, r, &e)
+	if e.Type == client.TruncatedType {
+		if marker, ok := r.Truncation(); ok && marker.Erase {
+			tx.NoteErasure(positionOf(r))
+		}
+	}
 	switch {
 	case e.Foreign:
 		c.countForeignEvent(tx, r)

@@ -83,6 +83,8 @@ type Status struct {
 	// LostInputStreams is the number of streams that have decided on inputs which a restore or a recovery
 	// has lost. It covers the whole service, and is 0 again after ConfirmRestore.
 	LostInputStreams int `json:"lostInputStreams"`
+	// KeptAcrossBuilds says why the state may have been folded by another build. It is "" if this one has folded all of it.
+	KeptAcrossBuilds string `json:"keptAcrossBuilds,omitempty"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -150,6 +152,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
 	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
+	status.KeptAcrossBuilds = current.keptAcrossBuilds()
 	current.division.addTo(&status)
 	current.losses.addTo(&status)
 	current.watch.addTo(&status)

@@ -82,13 +82,13 @@ func (c *Core) recoverParked() error {
 	return err
 }
 
-// RecoverState does for the state of a stopped service what its start would do.
+// RecoverState does for the state of a stopped service what its start would do, except that it discards no outdated state.
 func RecoverState(definition Definition, config state.Config) error {
 	database, err := state.Open(config)
 	if err != nil {
 		return err
 	}
-	return errors.Join(NewCore(definition, database).Recover(), database.Close())
+	return errors.Join(openCore(definition, database).Recover(), database.Close())
 }
 
 // Replay folds the parked events of a stream, or of all streams, in order up to the first that still cannot be folded.

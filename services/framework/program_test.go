@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -289,4 +290,16 @@ func TestProgramChecksCallers(t *testing.T) {
 	if err := keys.Forget(t.Context(), "bob", nil); !errors.Is(err, personal.ErrNotPermitted) {
 		t.Errorf("forget without a permission: %v", err)
 	}
+}
+
+func TestProgramNeedsInsecureBeyondLoopback(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	succeed(t, err)
+	defer taken.Close()
+	// Only the lower-case name counts as loopback, so this address is checked like a public one without being one.
+	address := strings.Replace(taken.Addr().String(), "127.0.0.1", "LOCALHOST", 1)
+	closed := testport.Address(t)
+	serve := fmt.Sprintf("--brokers %s --http %s --listen %s --data %s", closed, closed, address, t.TempDir())
+	wantRun(t, "jars", serve, 1, "does not require TLS and a login; use --certs and a login on a secured cluster, or add --insecure")
+	wantRun(t, "jars", serve+" --insecure", 1, "choose another address")
 }

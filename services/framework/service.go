@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -42,6 +43,8 @@ type Config struct {
 	Listen func(address string) (net.Listener, error)
 	// Guard stands before all routes; nil: everybody may do everything.
 	Guard web.Guard
+	// Insecure lets other machines reach a service that has neither a Guard nor a Listen of its own.
+	Insecure bool
 	// First are commands that are submitted at every start, before the inputs and before the service is ready. Their
 	// ids make them take effect once.
 	First []event.StoredEvent
@@ -54,11 +57,17 @@ type Config struct {
 	Logger *slog.Logger
 
 	deployment *deployment // shared by the components of a program; nil for a service that runs alone
+	build      string      // sets Definition.build
 }
 
 func (c Config) withDefaults() Config {
 	if c.Listen == nil {
-		c.Listen = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+		c.Listen = func(address string) (net.Listener, error) {
+			if c.Guard == nil && !c.Insecure && !network.IsLoopback(address) {
+				return nil, errors.New("other machines could use the service without a login; set Config.Guard, or Config.Insecure to let everybody do everything")
+			}
+			return net.Listen("tcp", address)
+		}
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -170,7 +179,8 @@ func (s *Service) runSession(outer context.Context) error {
 	}
 	definition := s.definition
 	definition.starts = s.release.starts
-	core := NewCore(definition, database)
+	definition.build = cmp.Or(s.config.build, definition.build)
+	core := openCore(definition, database)
 	if err := core.Recover(); err != nil {
 		return errors.Join(err, database.Close())
 	}

@@ -87,7 +87,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	folder.touch = func(records []client.Record) { member.touch(records); watch.touch(records) }
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
-		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, released: func() {
+		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, rebuild: &s.rebuild, released: func() {
 			member.touchAll()
 			e.background.start(func() { inputs.releaseParked(e.ctx) })
 		}}

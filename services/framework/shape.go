@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/state"
 )
 
 // describeType returns a text that changes when the JSON of a type does.
@@ -64,6 +65,35 @@ func isMarshaler(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
+// checkBuild records the build in the database, and sets otherBuild.
+func (c *Core) checkBuild() error {
+	version, build := c.definition.StateVersion, c.definition.build
+	if build == "" {
+		build = ownBuild()
+	}
+	tx := c.database.Begin()
+	if len(tx.Folded()) == 0 && tx.Err() == nil {
+		tx.Discard()
+		if err := c.database.SetVersion(version); err != nil {
+			return err
+		}
+		tx = c.database.Begin()
+	}
+	if tx.Adopt(build) {
+		for range erasedStreams.Scan(tx) { // A release that records no builds has not purged its files either.
+			tx.NoteErasure(state.RecordPosition{})
+			break
+		}
+	}
+	c.otherBuild = version == 0 && (tx.HasSeveralBuilds() || c.database.Version() != 0)
+	return tx.Commit()
+}
+
+// hasOtherVersion reports whether the release names a version that the rows do not have.
+func (c *Core) hasOtherVersion() bool {
+	return c.definition.StateVersion != 0 && c.definition.StateVersion != c.database.Version()
+}
+
 // checkShape sets outdated if the rows may have been written for other declarations. A release that
 // knows no shapes leaves the causes incomplete, so its folds are noticed too.
 func (c *Core) checkShape() error {
@@ -72,7 +102,7 @@ func (c *Core) checkShape() error {
 	stored, isMarked := unmarkShape(tx.Shape())
 	c.unmarked = len(folded) > 0 && !isMarked && c.definition.foldFor != nil
 	c.outdated = len(folded) > 0 && (!release.Fits(stored) || release.Rows != "" && !tx.CausesComplete().Includes(folded))
-	c.outdated = c.outdated || c.unmarked && len(release.Outbox) > 0
+	c.outdated = c.outdated || c.hasOtherVersion() || c.unmarked && len(release.Outbox) > 0
 	switch {
 	case len(folded) > 0 && (c.outdated || stored == release.Rows):
 		// A shape of version 0.4 stays while it fits, so that a rollback keeps the state too.
@@ -84,9 +114,9 @@ func (c *Core) checkShape() error {
 	return tx.Commit()
 }
 
-// Outdated reports whether the database was folded for other declarations, such as another type of
+// Outdated reports whether the database was folded by another build, or for other declarations, such as another type of
 // the state. It must then be reset and get a new Core. A Service does that at its start.
-func (c *Core) Outdated() bool { return c.outdated }
+func (c *Core) Outdated() bool { return c.outdated || c.otherBuild }
 
 // refoldOutdated resets an outdated state and ends the session, if the log can rebuild the state.
 func (s *localStore) refoldOutdated(ctx context.Context) error {
@@ -97,12 +127,15 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 	shape := s.release.Release.Shape()
 	stored, _ := unmarkShape(tx.Shape())
 	mayLackOutbox := s.core.unmarked && s.release.HasHadOutbox()
-	if !s.core.outdated && !mayLackOutbox && (stored == shape || s.release.FoldsAsEver()) {
-		if !s.core.unmarked {
-			return nil
+	fits := !s.core.outdated && !mayLackOutbox && (stored == shape || s.release.FoldsAsEver())
+	keep := func() error {
+		if s.core.unmarked {
+			tx.SetShape(markShape(stored))
 		}
-		tx.SetShape(markShape(stored))
 		return tx.Commit()
+	}
+	if fits && !s.core.otherBuild {
+		return keep()
 	}
 	start, err := s.topics.awaitStartOffsets(ctx, d.foldedTopics())
 	if err != nil {
@@ -116,9 +149,17 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 	}
 	switch {
 	case start.Events() == 0:
-		s.logger.Info("the declarations have changed, so the state is folded again from the log", "service", d.Name)
+		s.logger.Info("another build has folded the state, so it is folded again from the log", "service", d.Name)
 		tx.Discard()
-		return errors.Join(errRefold, database.Discard())
+		if database.Version() != d.StateVersion {
+			return errors.Join(errRefold, database.RemoveCopies(), database.SetVersion(d.StateVersion))
+		}
+		return errors.Join(errRefold, database.RemoveCopies(), database.Discard())
+	case fits:
+		s.logger.Warn("the log no longer has all events, so the state of another build is kept", "service", d.Name)
+		return keep()
+	case s.core.hasOtherVersion():
+		return fmt.Errorf("%s: the state has version %d, and cannot be folded again without the oldest events (the log starts at %s): remove SetStateVersion", d.Name, database.Version(), start)
 	case !d.hasIndexes && (tx.Shape() == "" || deploy.ParseShape(tx.Shape()).Rows == d.shape): // The rows can still be read.
 		if mayLackOutbox {
 			s.logger.Warn("the state cannot be folded again without the oldest events, so it lacks any call or timer that was started while version 0.6 had it", "service", d.Name)

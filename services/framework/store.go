@@ -38,6 +38,7 @@ type localStore struct {
 	folder   *folder
 	holdings *holdings // nil unless the entity is divided
 	config   state.Config
+	rebuild  *rebuildStatus
 	released func() // is called when a drop has unblocked streams
 
 	tended [2]int64 // the numbers of drops and of changes to parked records at the last tend
@@ -56,6 +57,7 @@ func (s *localStore) prepare(ctx context.Context) error {
 
 func (s *localStore) fold(ctx context.Context, from client.Offsets) error {
 	s.spawn(s.folder.runSync)
+	s.spawn(s.purge)
 	if s.holdings != nil {
 		return s.holdings.run(ctx)
 	}

@@ -94,8 +94,9 @@ type Database struct {
 	filter     *keyfilter.Filter
 	scratch    *scratchRows // takes the place of Pebble; see NewScratch
 
-	mu     sync.Mutex // guards shared
-	shared *snapshot
+	mu      sync.Mutex // guards shared and readers
+	shared  *snapshot
+	readers *atomic.Int64 // counts the open snapshots that were taken since the last awaitReaders
 }
 
 // Open opens the live database of config.Dir, creating an empty one if there is none. It first completes a SwitchToNext
@@ -155,6 +156,7 @@ func open(config Config, name string) (*Database, error) {
 	// Keys are mostly random, so each compaction of level 0 rewrites all of the next level. With the
 	// filters, more tables in level 0 cost less than that.
 	options.L0CompactionThreshold, options.L0StopWritesThreshold = 12, 24
+	options.MaxManifestFileSize = 1 // See replaceManifests.
 	if name == nextName {
 		// A rebuild starts over after a crash, so it needs no write-ahead log. It also reads few of its tables.
 		options.DisableWAL, options.L0CompactionThreshold, options.L0StopWritesThreshold = true, 32, 64
@@ -167,7 +169,7 @@ func open(config Config, name string) (*Database, error) {
 		return nil, errors.Join(fmt.Errorf("open state database %s: %w", path, err), lock.Close())
 	}
 	opened.Store(true)
-	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
+	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL, readers: new(atomic.Int64)}
 	d.recent.maxBytes = int(fitMemory(recentBytes))
 	d.tableOptions = options.MakeWriterOptions(0, db.TableFormat())
 	d.loadKeyFilter()

@@ -19,6 +19,9 @@
 //	j topic part.          the offset below which all causes and watermarks are stored
 //	k topic part.          the same for a release without watermarks, which alone writes it
 //	r                      another service that has appended to the service's topic
+//	r topic part.          a copy of f that only releases which record their build write; r 0xff: several builds have folded
+//	b                      the build that has opened the database last, as text
+//	g topic part. offset   the marker of an erasure whose data may still be in the files
 //	s                      the shape of the rows, as text
 //	o topic part.          skipped foreign records of a folded topic: newest offset and count, 8 bytes each
 //	n topic part.          the same for an input topic

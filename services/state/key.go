@@ -35,6 +35,13 @@ const (
 	spaceShape   = 's'
 	spaceVersion = 'v'
 	toUpper      = 'a' - 'A' // see Tx.space
+
+	spaceBuild       = 'b'
+	spaceBuildFolded = spaceOtherWriter
+	spaceErasure     = 'g'
+
+	// These two keys have no meaning, and all others sort between them.
+	lowestKey, highestKey = 0x00, 0xfe
 )
 
 // appendPart appends a string with escapes and a terminator, so that keys sort by their parts.

@@ -281,6 +281,7 @@ func (t *Tx) isEmpty(first byte) bool {
 // SetFolded sets the checkpoint of a folded topic's partition.
 func (t *Tx) SetFolded(topic string, partition int32, next int64) {
 	t.set(checkpointKey(t.space(spaceFolded), topic, partition), binary.BigEndian.AppendUint64(nil, uint64(next)))
+	t.copyFolded(topic, partition, next)
 }
 
 // SetInput sets the checkpoint of an input topic's partition.
@@ -327,9 +328,9 @@ func (t *Tx) checkpoints(space byte) client.Offsets {
 }
 
 // CopyNonDerived copies everything that a rebuild cannot derive from the folded topics: checkpoints of the inputs,
-// rejected, parked and foreign inputs, and dropped records.
+// rejected, parked and foreign inputs, dropped records, and the erasures that await a purge.
 func (t *Tx) CopyNonDerived(from *Tx) error {
-	for _, space := range []byte{spaceInput, spaceRejected, spaceWaiting, spaceDropped, spaceForeignInputs, spaceInputTopic, spaceCluster} {
+	for _, space := range []byte{spaceInput, spaceRejected, spaceWaiting, spaceDropped, spaceForeignInputs, spaceInputTopic, spaceCluster, spaceErasure} {
 		for key, value := range from.scan([]byte{space}, []byte{space + 1}) {
 			t.set(bytes.Clone(key), bytes.Clone(value))
 		}

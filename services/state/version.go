@@ -60,18 +60,3 @@ func (d *Database) Discard() error {
 	}
 	return d.Compact(context.Background())
 }
-
-// Compact rewrites the files without the rows that were removed.
-func (d *Database) Compact(ctx context.Context) error {
-	d.filter.Wait() // Its snapshot would keep them.
-	// Pebble goes only as deep as the tables were at the start, but its own first compaction may move them further.
-	levels := d.pebble.Metrics().Levels
-	err := d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false)
-	if err == nil && levels[len(levels)-1].TablesSize == 0 {
-		err = d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false)
-	}
-	if err != nil {
-		return fmt.Errorf("compact state database %s: %w", d.path, err)
-	}
-	return nil
-}

@@ -80,7 +80,7 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 	}
 	for _, role := range []string{event.Order, event.Payment, event.Inventory, event.Shipping, event.Query} {
 		out, err := exec.CommandContext(t.Context(), filepath.Join(dir, "shop-"+role), "plan", "--brokers", s.log.Brokers[0]).CombinedOutput()
-		if err != nil || !strings.HasPrefix(string(out), role+": safe\nsafe does not") || !strings.HasSuffix(string(out), "\nrollback: works\n") {
+		if err != nil || !strings.HasPrefix(string(out), role+": safe\neach instance") || !strings.HasSuffix(string(out), "\nrollback: works\n") {
 			t.Errorf("the plan of %s is %q: %v", role, out, err)
 		}
 	}

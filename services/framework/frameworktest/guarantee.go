@@ -113,7 +113,7 @@ func (w *World) checkStates(s *service) {
 			w.read(i.core, func(live *state.Tx) {
 				difference, err := state.Compare(live, rebuilt)
 				if w.check(err); difference != nil {
-					w.fail("row %s is %s in %s, but %s after a rebuild: a fold must depend only on its arguments, not on how streams interleave, and a changed fold needs SetStateVersion",
+					w.fail("row %s is %s in %s, but %s after a rebuild: a fold must depend only on its arguments, not on how streams interleave, and a changed fold needs another number if it has SetStateVersion",
 						difference.Key, difference.Left, i.name, difference.Right)
 				}
 			})

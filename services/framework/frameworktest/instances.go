@@ -198,7 +198,9 @@ func (w *World) upgrade(s step) {
 			d.start, d.checkpoints[next] = d.checkpoints[i.version].Clone(), d.checkpoints[i.version].Clone()
 		}
 	}
-	i.version = next
+	if i.version = next; next.StateVersion == 0 { // The upgrade is another build.
+		w.check(i.core.Database().Reset())
+	}
 	w.start(i, i.core.Database())
 }
 

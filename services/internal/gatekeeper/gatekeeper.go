@@ -82,8 +82,17 @@ type Check func(r *web.Request, needed Permission) error
 
 // NewWithCheck is New for routes whose handlers check further permissions. An open service gets two nils.
 func NewWithCheck(log client.Config, routes map[string]Permission, logger *slog.Logger) (web.Guard, Check) {
-	if login := log.Security; login.TLS == nil && login.User == "" && login.Token == nil {
+	g := newGatekeeper(log, routes, logger)
+	if g == nil {
 		return nil, nil
+	}
+	return g.guard, g.check
+}
+
+// newGatekeeper returns nil for a service that does not log in.
+func newGatekeeper(log client.Config, routes map[string]Permission, logger *slog.Logger) *gatekeeper {
+	if login := log.Security; login.TLS == nil && login.User == "" && login.Token == nil {
+		return nil
 	}
 	g := &gatekeeper{permissions: maps.Clone(operations), nodes: log.HTTP, logger: logger, secret: rand.Text(), answers: map[question]answer{}}
 	maps.Copy(g.permissions, routes)
@@ -94,7 +103,7 @@ func NewWithCheck(log client.Config, routes map[string]Permission, logger *slog.
 	withoutLogin := log
 	withoutLogin.Security.User, withoutLogin.Security.Token = "", nil
 	g.caller, _ = withoutLogin.HTTPClient()
-	return g.guard, g.check
+	return g
 }
 
 // guard implements web.Guard.

@@ -35,6 +35,7 @@ type options struct {
 	confirmed        bool
 	waitOnly         bool
 	skipStreamCheck  bool
+	insecure         flag.Value
 	sample           uint
 
 	component string
@@ -181,6 +182,10 @@ func (c *commandLine) yieldingFlags(flags *flag.FlagSet) {
 	if c.logFormat = "text"; flags.Lookup("log-format") == nil {
 		flags.StringVar(&c.logFormat, "log-format", c.logFormat, "`format` of the log: text or json")
 	}
+	if flags.Lookup("insecure") == nil {
+		flags.Bool("insecure", false, "let other machines connect without TLS or authentication")
+	}
+	c.insecure = flags.Lookup("insecure").Value
 	if flags.Name() == "plan" && flags.Lookup("sample") == nil {
 		flags.UintVar(&c.sample, "sample", 0, "read only this `number` of partitions of each topic, or all with 0")
 	}

@@ -124,7 +124,8 @@ func (c *commandLine) status(ctx context.Context) error {
 		}
 		fmt.Fprint(w, header)
 		header = ""
-		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%d\t%s\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.PendingCalls, cmp.Or(s.Partitions, "-"), s.Detail)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%d\t%s\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.PendingCalls, cmp.Or(s.Partitions, "-"),
+			strings.Trim(s.Detail+"; "+s.KeptAcrossBuilds, "; "))
 		return nil
 	})
 	return errors.Join(err, w.Flush())
@@ -185,7 +186,7 @@ func (c *commandLine) rebuild(ctx context.Context, service instance, _ serviceSt
 		if report.FirstDifference != nil {
 			where = fmt.Sprintf(" at %q", report.FirstDifference.Key)
 		}
-		return fmt.Errorf("the rebuilt state differs from the live one%s; if a fold or a condition has changed, raise SetStateVersion; if events were erased, stop the instance, delete its --data directory and start it again", where)
+		return fmt.Errorf("the rebuilt state differs from the live one%s; make the folds depend only on their arguments, and raise SetStateVersion if the program calls it", where)
 	case report.State == "switched":
 		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state, and now in use\n", report.Events)
 	case report.State == "verified":

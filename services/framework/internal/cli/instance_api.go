@@ -28,6 +28,7 @@ type instance struct {
 type serviceStatus struct {
 	Service, State, Detail, Held, Partitions string
 	LagEvents, Aside, Parked, PendingCalls   int64
+	KeptAcrossBuilds                         string
 	LagSeconds                               float64
 	Components                               []serviceStatus // of a program with MainAll
 }

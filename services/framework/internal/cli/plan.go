@@ -39,9 +39,9 @@ func PrintPlan(ctx context.Context, out io.Writer, s *survey.Survey) error {
 	} else if err != nil {
 		return err
 	}
-	worst, isCodeUnseen := deploy.Safe, false
+	worst := deploy.Safe
 	for i, findings := range results {
-		worst, isCodeUnseen = max(worst, findings.Verdict()), isCodeUnseen || findings.Verdict() == deploy.Safe
+		worst = max(worst, findings.Verdict())
 		fmt.Fprintf(out, "%s: %s\n", program.Components[i].Release.Label(), findings.Verdict())
 		if s.Components[i].IsExternal {
 			fmt.Fprintln(out, "  its tables in PostgreSQL are compared only at the start")
@@ -60,11 +60,35 @@ func PrintPlan(ctx context.Context, out io.Writer, s *survey.Survey) error {
 	if worst == deploy.Rejected {
 		return errors.New("this release is rejected; change it as the plan says")
 	}
-	if isCodeUnseen {
-		fmt.Fprintln(out, "safe does not cover changes to code: after you change a fold, a condition or a request, raise SetStateVersion")
-	}
+	printFolds(out, s, program)
 	printRollback(out, program, results)
 	return nil
+}
+
+// printFolds says how many events an instance of the new build folds before it is ready, and which states it keeps.
+func printFolds(out io.Writer, s *survey.Survey, program deploy.Program) {
+	var total int64
+	var parts, kept []string
+	for i, c := range program.Components {
+		switch name := c.Release.Label(); {
+		case s.Components[i].IsExternal:
+			kept = append(kept, name+" keeps its tables in PostgreSQL across builds: if a projection has changed, raise Config.Version")
+		case len(c.Past) > 0 && c.Trimmed:
+			kept = append(kept, name+" keeps its state across builds, because the log no longer has all its events")
+		case c.Release.Version != 0 && c.KeepsState():
+			kept = append(kept, name+" keeps its state across builds: if a fold has changed, raise SetStateVersion")
+		default:
+			total, parts = total+c.Events, append(parts, fmt.Sprintf("%s %d", name, c.Events))
+		}
+	}
+	fmt.Fprintf(out, "each instance of a new build folds %d events", total)
+	if len(parts) > 0 && len(program.Components) > 1 {
+		fmt.Fprintf(out, " (%s)", strings.Join(parts, ", "))
+	}
+	fmt.Fprintln(out)
+	for _, line := range kept {
+		fmt.Fprintln(out, line)
+	}
 }
 
 // rollbackLimit returns when a finding of the previous release will hold.

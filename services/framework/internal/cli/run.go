@@ -22,6 +22,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/timerslack"
+	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -72,6 +73,8 @@ func (c *commandLine) report(err error) int {
 		status, hint = 2, fmt.Sprintf("; see '%s --help'", c.Name)
 	case errors.Is(err, syscall.EADDRINUSE):
 		hint = "; choose another address with --listen"
+	case errors.Is(err, gatekeeper.ErrExposed):
+		hint = "; use --certs and a login on a secured cluster, or add --insecure to let everybody do everything"
 	case errors.Is(err, state.ErrInUse):
 		hint = "; give each instance its own directory with --data"
 	case errors.Is(err, client.ErrOtherCluster):
@@ -107,6 +110,11 @@ func (c *commandLine) serve(ctx context.Context) error {
 	}
 	if err := errors.Join(cluster.Validate(), httpserver.CheckAllowedHosts(hosts)); err != nil {
 		return usageError{err}
+	}
+	if c.insecure.String() != "true" {
+		if err := gatekeeper.CheckExposure(ctx, cluster, c.address, c.certs != ""); err != nil || ctx.Err() != nil {
+			return err
+		}
 	}
 	listener, err := c.listen(logger)
 	if err != nil {

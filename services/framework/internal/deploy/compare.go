@@ -26,6 +26,8 @@ type Component struct {
 	Writer string
 	// Trimmed says that a folded topic has lost its oldest events.
 	Trimmed bool
+	// Events is the number of retained records in the folded topics.
+	Events int64
 	// IsEmpty says that an entity has never stored an event.
 	IsEmpty bool
 	// Records has the number of retained records in each topic that the release reads.
@@ -138,11 +140,18 @@ func (c *comparison) comparePast() {
 	case !c.Trimmed:
 		c.add(Finding{Verdict: Refold, Text: reason})
 		c.reportRefold()
-	case old.Version != now.Version || old.Rows != now.Rows && old.Rows != "":
+	case c.needsOtherVersion() || old.Rows != now.Rows && old.Rows != "":
 		c.reject(reason+", but the state cannot be folded again without the oldest events", "keep the types and the version of the previous release")
 	default:
 		c.note("%s, but the log has lost its oldest events, so each instance keeps its state", reason)
 	}
+}
+
+// needsOtherVersion reports whether the release cannot use a state with the previous one's version. A release
+// without a version takes any, and leaves it as it is for a rollback.
+func (c *comparison) needsOtherVersion() bool {
+	old, now := c.latest().Version, c.Release.Version
+	return now != 0 && now != old && (old != 0 || !c.isRollback())
 }
 
 // reportRefold says what the release makes of the events that it folds again.

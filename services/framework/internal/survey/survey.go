@@ -99,6 +99,7 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 		if err != nil {
 			return c, err
 		}
+		c.Events += retained.end.Events() - retained.start.Events()
 		if c.Trimmed = c.Trimmed || retained.start.Events() > 0; topic == d.Release.Topic {
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
