@@ -40,8 +40,6 @@ type StoredEvent struct {
 	Correlation string
 	Causation   string
 	TraceParent string
-	// Effects is the framework's record of the stream's calls and timers. It is set only for an entity's own events.
-	Effects string
 
 	// Data is the event. It is nil for foreign records and for types that this build does not know.
 	Data Event

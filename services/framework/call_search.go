@@ -42,7 +42,6 @@ func (w *worker) findCalls() error {
 
 // isToCall reports whether this instance has to make a stream's call, and notes if another has.
 func (w *worker) isToCall(tx *state.Tx, stream string, pending bool) bool {
-	delete(w.unversioned.streams, stream)
 	pending = pending && w.isWarm(stream) && w.core.mayCall(stream)
 	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
@@ -52,13 +51,12 @@ func (w *worker) isToCall(tx *state.Tx, stream string, pending bool) bool {
 	if pending && w.effect.queueOf != nil {
 		w.backlog.setQueue(stream, w.effect.queueOf(tx, stream))
 	}
-	return pending && !w.isUnversioned(tx, stream)
+	return pending
 }
 
 func (w *worker) scan(tx *state.Tx, now time.Time) {
 	started, found := time.Now(), map[string]bool{}
 	clear(w.others)
-	clear(w.unversioned.streams)
 	for after, more := "", true; more; {
 		page := w.effect.Pending(tx, after, effectPage)
 		for i := range page {

@@ -20,9 +20,6 @@ const commandOrigin = "command"
 // take effect repeatedly: one without an id, or the outcome of a plain Effect, which has the id of
 // the call's cause.
 func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
-	if r, ok := in.response(); ok && in.Outcome {
-		return keyedCause(stream, c.definition.firstNames.of(deploy.Call, r.name), in.ID), true
-	}
 	if in.Outcome || in.ID == "" {
 		return state.Cause{}, false
 	}
@@ -81,10 +78,7 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	origin, found := r.LastHeader("ce_" + originAttribute)
 	storeWatermarks(tx, r, e.Stream)
 	if !found && e.ID == event.StepID(c.definition.StoredName(), e.Type, e.Stream) {
-		// The event records the outcome of a plain Effect, or an earlier release has not named its call.
-		if c.definition.shape != "" {
-			tx.PutCause(keyedCause(e.Stream, "", e.Causation), e.Time)
-		}
+		// The event records the outcome of a plain Effect, which has the id of the call's cause.
 		return
 	}
 	if string(origin) == commandOrigin {

@@ -84,8 +84,7 @@ func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(fastjson.Addr
 // An encoded event is one that a handler has appended, with its JSON.
 type encoded struct {
 	named
-	data    []byte
-	journal []byte // the entries of its attribute "effects", once it has been folded; nil if it needs none
+	data []byte
 }
 
 // marshal returns the JSON of an event.

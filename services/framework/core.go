@@ -31,11 +31,10 @@ type Core struct {
 	definition Definition
 	database   *state.Database
 	decoders   map[string]event.Decoder
-	openErr    error  // from NewCore; every fold and decision fails with it
-	outdated   bool   // the rows were folded for other declarations or another StateVersion
-	otherBuild bool   // another build has folded rows, and no StateVersion vouches for them
-	unmarked   bool   // version 0.6 may have folded the state; see outboxMark
-	foldID     string // stands for the declarations and the version in the attribute "effects"
+	openErr    error // from NewCore; every fold and decision fails with it
+	outdated   bool  // the rows were folded for other declarations or another StateVersion
+	otherBuild bool  // another build has folded rows, and no StateVersion vouches for them
+	unmarked   bool  // version 0.6 may have folded the state; see outboxMark
 
 	timers []timers.Name // the declared ones
 
@@ -70,7 +69,6 @@ func openCore(definition Definition, database *state.Database) *Core {
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
-	c.foldID = definition.foldID()
 	for _, n := range definition.outboxTimers {
 		c.timers = append(c.timers, timers.Name{Declared: n.name, Effect: n.stored()})
 	}
@@ -237,9 +235,6 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 			}
 			if err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
-			}
-			if folded, ok := e.Data.(*encoded); ok && folded.journal != nil {
-				wire.Extensions = append(wire.Extensions, client.Attribute{Name: journalAttribute, Value: c.encodeJournal(e.ID, folded.journal)})
 			}
 			draft.Events = append(draft.Events, wire)
 		}

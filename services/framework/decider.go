@@ -22,9 +22,8 @@ type Decider struct {
 	exists    bool
 	now       time.Time
 	inputID   string
-	inputTime time.Time   // zero if the input has none
-	sent      sentRequest // zero except in the handlers of a Call
-	returned  string      // the JSON of Return
+	inputTime time.Time // zero if the input has none
+	returned  string    // the JSON of Return
 	eventOf   func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
 	events    []event.Event
 	err       error // the first error of Append or Open, which counts even if the handler drops it
@@ -46,7 +45,7 @@ func (d *Decider) Now() time.Time { return d.now }
 
 // InputID returns the id that the writer gave the event to which the handler reacts, or one that is
 // derived from the record's position if it has none. For a command it is the Idempotency-Key. For a response or
-// a timer it is the key, or the id of the event that set a Timer or a Timeout. It is the same in every run of the handler.
+// a timer it is the key. It is the same in every run of the handler.
 func (d *Decider) InputID() string { return d.inputID }
 
 // InputTime returns the time of the event to which the handler reacts, in UTC. Unlike Now, it does not

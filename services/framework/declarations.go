@@ -3,7 +3,6 @@ package framework
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
@@ -17,12 +16,6 @@ import (
 func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
 	var entries []checkpoints.Entry
 	d, recorded := l.definition, l.Reactions()
-	if release := l.release.Release; len(release.Calls)+len(release.Timers) > 0 && !l.HasJournal(release.FoldID()) {
-		entries = append(entries, checkpoints.Entry{Journal: release.FoldID()})
-	}
-	if limits := d.limits(); len(limits) > 0 && !maps.Equal(limits, l.Limits()) && !l.release.isRecorded() {
-		entries = append(entries, checkpoints.Entry{Limits: limits})
-	}
 	if len(d.reactions()) > 0 {
 		entries = append(entries, beginRollout(l.Log, partitions, l.now())...)
 	}

@@ -62,17 +62,11 @@ type Definition struct {
 
 	sources   sources // the topics of On and Project, which need no Decoders
 	trusted   map[string]*trustedTopic
+	isEntity  bool
 	hasTimers bool
 	divided   bool // see Entity.Divide
-	timersOf  func(tx *state.Tx, stream string) map[string]timerState
-	timers    []schedule
 	// outbox has the names of NewCall and NewTimer, and outboxTimers only the latter.
 	outbox, outboxTimers []*outboxName
-	// foldFor returns a Fold that shows its calls and timers to an observer. It is nil except for an entity.
-	foldFor func(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error
-	// sampleOf returns a function that evaluates all conditions for a stream's present state, or nil if it has none.
-	// The field is nil without a Call, a Timer or a Timeout.
-	sampleOf func(tx *state.Tx, stream string) (evaluate func() map[string]string)
 
 	// build takes the place of the executable's hash, so that a test can play several builds.
 	build string
@@ -211,9 +205,8 @@ type Effect struct {
 	// queueOf is set for a NewCall. It returns a stream's pending calls, the first of which is its intent.
 	queueOf func(tx *state.Tx, stream string) outbox.Queue
 	// withKeys returns a Call that decrypts its request with the keys.
-	withKeys    func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
-	withSender  func(send any) (Effect, error)
-	handlesLate bool
+	withKeys   func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
+	withSender func(send any) (Effect, error)
 }
 
 func (e Effect) withDefaults() Effect {

@@ -12,7 +12,9 @@ import (
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/survey"
+	"github.com/stela-db/stela/services/state"
 )
 
 // A deployment checks a release once for all components of a program, before any of them creates a
@@ -46,9 +48,8 @@ func surveyed(definitions ...Definition) (components []survey.Component) {
 		components = append(components, survey.Component{
 			Name: d.Name, Release: d.describe(), CheckpointTopic: d.checkpointTopic(), FoldedTopics: d.foldedTopics(),
 			Writer: own.Writer, IsExternal: d.external != nil, Reactions: d.reactions(), Starts: d.starts, Decoder: d.surveyDecoder, Fits: d.fits,
-			Limits: d.limits(),
-			Replay: func(partition survey.Partition, probes []*deploy.Probe) error {
-				return replayPartition(d, partition, probes)
+			Replay: func(partition survey.Partition, visitParked func(*state.Parked)) error {
+				return replayPartition(d, partition, visitParked)
 			},
 		})
 	}
@@ -61,7 +62,7 @@ func (d *Definition) surveyDecoder(topic string) func(client.Record) (survey.Eve
 	reader := &Core{definition: *d, decoders: map[string]event.Decoder{topic: decoder}} // Decoding needs no database.
 	return func(r client.Record) (survey.Event, bool) {
 		decoded, err := reader.decode(&r)
-		if decoded.Foreign || isRemoval(&decoded) || isCallStart(&r) {
+		if decoded.Foreign || isRemoval(&decoded) || outbox.IsInternal(&r) {
 			return survey.Event{}, false
 		}
 		if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == d.Topic { // OnForeign leaves the JSON to the fold.

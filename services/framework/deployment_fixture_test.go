@@ -24,11 +24,10 @@ type auction struct {
 
 	lots, invoices, totals string // the components' names
 	call, timer            string // "-" leaves it out
-	tune                   []func(*Effect)
 
 	// These replace the declarations about a sale.
 	sells    func(*Entity[soldLot])
-	bills    func(*Entity[invoice])
+	bills    func(*Entity[invoice], issuer)
 	projects func(*ReadModel[int])
 	// These come before and after all other declarations of the invoices.
 	before, after func(*Entity[invoice])
@@ -51,10 +50,13 @@ func sellingAs(name string, more ...func(*Entity[soldLot])) func(*Entity[soldLot
 	return selling(name, func(price int) sale { return sale{price, "as seen"} }, func(e sale) int { return e.Price }, more...)
 }
 
-func billing(topic string, types ...string) func(*Entity[invoice]) {
-	return func(c *Entity[invoice]) {
+// An issuer decides on a sale. It starts the invoice's call and its timer.
+type issuer func(*Decider, invoice, soldLot) error
+
+func billing(topic string, types ...string) func(*Entity[invoice], issuer) {
+	return func(c *Entity[invoice], issue issuer) {
 		for _, name := range types {
-			On(c, topic, name, nil, func(d *Decider, _ invoice, e soldLot) error { return d.Append(e) })
+			On(c, topic, name, nil, issue)
 		}
 	}
 }
@@ -84,15 +86,26 @@ func (a auction) components(charge func(ctx context.Context, key string, price i
 	Event(c, "issued", func(s *invoice, e soldLot) { s.Due, s.Issued = e.Price, s.Issued+1 })
 	Event(c, "paid", func(s *invoice, _ payment) { s.Paid++ })
 	Event(c, "reminded", func(s *invoice, _ nudge) { s.Reminders++ })
-	applyOr(c, a.bills, billing("lots", "sold"))
-	// The call and the timer stay wanted after they are done, so a wrong name would repeat all of them.
+	var calls *Calls[int]
 	if a.call != "-" {
-		Call(c, cmp.Or(a.call, "charge"), func(s invoice) (int, bool) { return s.Due, true }, charge,
-			func(d *Decider, _ invoice, e payment) error { return d.Append(e) }, a.tune...)
+		calls = NewCall(c, cmp.Or(a.call, "charge"), charge, func(d *Decider, _ invoice, _ int, e payment) error { return d.Append(e) })
 	}
+	var timers *Timers[nudge]
 	if a.timer != "-" {
-		Timeout(c, cmp.Or(a.timer, "remind"), time.Second, func(invoice) bool { return true }, remind)
+		timers = NewTimer(c, cmp.Or(a.timer, "remind"), remind)
 	}
+	if a.bills == nil {
+		a.bills = billing("lots", "sold")
+	}
+	a.bills(c, func(d *Decider, _ invoice, e soldLot) error {
+		if calls != nil {
+			calls.Start(d, e.Price)
+		}
+		if timers != nil {
+			timers.Start(d, d.Now().Add(time.Second), nudge{})
+		}
+		return d.Append(e)
+	})
 	applyOr(c, a.after, nil)
 
 	totals := NewReadModel[int](cmp.Or(a.totals, "totals"))
@@ -103,4 +116,4 @@ func (a auction) components(charge func(ctx context.Context, key string, price i
 	return []Component{lots, c, totals}
 }
 
-func remind(d *Decider, _ invoice) error { return d.Append(nudge{}) }
+func remind(d *Decider, _ invoice, e nudge) error { return d.Append(e) }

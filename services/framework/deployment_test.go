@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 )
 
 type (
@@ -117,7 +116,14 @@ func withoutReminders(isDeclared bool) func([]Component) []Component {
 		c := NewEntity[invoice]("invoices")
 		Event(c, "issued", func(*invoice, soldLot) {})
 		Event(c, "paid", func(*invoice, payment) {})
-		billing("lots", "sold")(c)
+		calls := NewCall(c, "charge", func(context.Context, string, int) (payment, error) { return payment{}, ErrUndecided },
+			func(*Decider, invoice, int, payment) error { return nil })
+		timers := NewTimer(c, "remind", func(*Decider, invoice, nudge) error { return ErrUndecided })
+		billing("lots", "sold")(c, func(d *Decider, _ invoice, e soldLot) error {
+			calls.Start(d, e.Price)
+			timers.Start(d, d.Now(), nudge{})
+			return d.Append(e)
+		})
 		if isDeclared {
 			c.RetireEvent("reminded")
 		}
@@ -125,7 +131,7 @@ func withoutReminders(isDeclared bool) func([]Component) []Component {
 	}
 }
 
-func reactingWith[E any](c *Entity[invoice]) {
+func reactingWith[E any](c *Entity[invoice], _ issuer) {
 	On(c, "lots", "sold", nil, func(d *Decider, _ invoice, _ E) error { return d.Append(soldLot{}) })
 }
 
@@ -147,35 +153,19 @@ func changedReads() []change {
 }
 
 func changedEffects() []change {
-	ignore := func(*Decider, invoice) error { return nil }
-	thankWhile := func(c *Entity[invoice], paidBelow int) {
-		Call(c, "thank", func(s invoice) (int, bool) { return 0, s.Paid < paidBelow },
-			func(ctx context.Context, _ string, _ int) (int, error) { return 0, sleep(ctx, time.Second) }, func(*Decider, invoice, int) error { return nil })
-	}
-	thank := func(c *Entity[invoice]) { thankWhile(c, 1) }
-	charging := func(name string) func(*Entity[soldLot]) {
-		return func(c *Entity[soldLot]) {
-			Call(c, name, func(s soldLot) (int, bool) { return s.Price, true },
-				func(context.Context, string, int) (int, error) { return 0, nil }, func(*Decider, soldLot, int) error { return nil })
-		}
+	thank := func(c *Entity[invoice]) {
+		NewCall(c, "thank", func(context.Context, string, int) (int, error) { return 0, nil }, func(*Decider, invoice, int, int) error { return nil })
 	}
 	return []change{
-		{"add a call", auction{after: func(c *Entity[invoice]) { thankWhile(c, 2) }}, `call thank starts for past events, unless you add c.FromNowOn("thank")`, ""},
-		{"add a call from now on", auction{after: func(c *Entity[invoice]) { thank(c); c.FromNowOn("thank") }}, "the calls or timers have changed\n  FromNowOn leaves call thank out", ""},
-		{"move a call", auction{call: "-", sells: sellingAs("sold", charging("charge"))}, `!c.FromNowOn("charge")`, ""},
-		{"move and rename a call", auction{call: "-", sells: sellingAs("sold", charging("debit"))}, `!entity invoices has lost call charge`, ""},
-		{"remove a call", auction{call: "-"}, "pending ones are given up", ""},
-		{"replace a call, declared", auction{call: "-", after: func(c *Entity[invoice]) { thank(c); c.RetireCall("charge") }}, "rollback: works", ""},
-		{"rename a call", auction{call: "debit"}, `!c.RenameCall("charge", "debit")`, ""},
+		{"add a call", auction{after: thank}, "call thank is new and applies to no past event", ""},
+		{"remove a call", auction{call: "-"}, `!c.RetireCall("charge")`, ""},
+		{"retire a call that stays", auction{after: func(c *Entity[invoice]) { c.RetireCall("charge") }}, "!retired but still declared", ""},
+		{"rename a call", auction{call: "debit"}, `!c.RenameCall("charge", NAME)`, ""},
 		{"rename a call, declared", auction{call: "debit", after: func(c *Entity[invoice]) { c.RenameCall("charge", "debit") }}, "rollback: works", ""},
-		{"key a call by its stream", auction{tune: []func(*Effect){KeyedByStream}}, "!KeyedByStream", ""},
-		{"add a timer", auction{after: func(c *Entity[invoice]) { Timeout(c, "archive", time.Hour, func(invoice) bool { return true }, ignore) }}, "invoices: refold", ""},
-		{"remove a timer", auction{timer: "-"}, "pending ones are given up", ""},
-		{"rename a timer", auction{timer: "nudge"}, `!c.RenameTimer("remind", "nudge")`, ""},
+		{"add a timer", auction{after: func(c *Entity[invoice]) { NewTimer(c, "archive", remind) }}, "invoices: safe", ""},
+		{"remove a timer", auction{timer: "-"}, `!c.RetireTimer("remind")`, ""},
+		{"rename a timer", auction{timer: "nudge"}, `!c.RenameTimer("remind", NAME)`, ""},
 		{"rename a timer, declared", auction{timer: "nudge", after: func(c *Entity[invoice]) { c.RenameTimer("remind", "nudge") }}, "rollback: works", ""},
-		{"turn a timeout into a timer", auction{timer: "-", after: func(c *Entity[invoice]) {
-			Timer(c, "remind", func(invoice) (time.Time, bool) { return time.Unix(1, 0), true }, remind)
-		}}, "invoices: refold", ""},
 	}
 }
 

@@ -41,26 +41,11 @@ func (d *Definition) describe() deploy.Description {
 // describe returns the value of Definition.declared. It panics on a rename or a retirement that
 // contradicts the other declarations.
 func (c *Entity[S]) describe() deploy.Description {
-	effects := map[deploy.Kind]map[string]bool{deploy.Call: {}, deploy.Timer: {}}
 	unused := maps.Clone(c.firstNames)
-	add := func(kind deploy.Kind, name string, variant bool) {
-		first := c.firstNames.of(kind, name)
-		if _, taken := effects[kind][first]; taken {
-			mistake("the name %q still belongs to a renamed %s: choose another one", first, kind)
-		}
-		effects[kind][first] = variant
-		delete(unused, deploy.Item{Kind: kind, Name: name})
-	}
-	for _, call := range c.calls {
-		add(deploy.Call, call.effect.Name, !call.effect.ownIDs)
-	}
-	for _, t := range c.timers {
-		add(deploy.Timer, t.name, t.delay > 0)
-	}
 	var started map[string]string
 	for _, n := range c.outbox.names {
-		if _, isCondition := effects[n.kind][c.firstNames.of(n.kind, n.name)]; isCondition || started[n.stored()] != "" || c.hasCondition(n.kind, n.name) {
-			mistake("%s %q is declared twice, or its name still belongs to a renamed one: choose another name", n.kind.Word(), n.name)
+		if started[n.stored()] != "" {
+			mistake("the name of %s %q still belongs to a renamed one: choose another name", n.kind.Word(), n.name)
 		}
 		if started == nil {
 			started = map[string]string{}
@@ -71,24 +56,10 @@ func (c *Entity[S]) describe() deploy.Description {
 	for item := range unused {
 		mistake("Rename%s takes the first name and then the current one, but %q is not declared", item.Kind, item.Name)
 	}
-	isStarted := func(item deploy.Item) bool {
-		return (item.Kind == deploy.Call || item.Kind == deploy.Timer) && started[item.Kind.Effect(item.Name)] != ""
-	}
 	for _, item := range c.retired {
-		if _, found := effects[item.Kind][item.Name]; found || isStarted(item) || c.events[item.Event].Members.Has(item.Name) {
+		if c.events[item.Event].Members.Has(item.Name) {
 			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
 		}
 	}
-	return deploy.Description{
-		Events: c.events, Calls: effects[deploy.Call], Timers: effects[deploy.Timer], Reads: c.reads, Retired: c.retired,
-		FromNow: c.effectNames(c.fromNow), Repeats: c.effectNames(c.repeats), Outbox: started,
-	}
-}
-
-// hasCondition reports whether Call, Timer or Timeout has declared a name.
-func (c *Entity[S]) hasCondition(kind deploy.Kind, name string) bool {
-	if kind == deploy.Call {
-		return c.callNamed(name) != nil
-	}
-	return slices.ContainsFunc(c.timers, func(t timer[S]) bool { return t.name == name })
+	return deploy.Description{Events: c.events, Reads: c.reads, Retired: c.retired, Outbox: started}
 }

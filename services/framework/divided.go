@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -72,7 +72,7 @@ func onlyStream(stream string) func(table string, key []string) error {
 // as this one would with the stream's partition. It is for one goroutine at a time.
 func (c *Core) Scratch() *Core {
 	return &Core{
-		definition: c.definition, database: state.NewScratch(), decoders: c.decoders, foldID: c.foldID,
+		definition: c.definition, database: state.NewScratch(), decoders: c.decoders,
 		names: c.names, tags: c.tags, topicTags: c.topicTags, ledger: c.ledger, timers: c.timers,
 	}
 }
@@ -99,7 +99,7 @@ func streamOfRow(table string, key []string) (string, error) {
 	case len(key) == 0:
 	case table == "entity", table == commandResults.Name(), strings.HasPrefix(table, rowsTable[struct{}]("").Name()):
 		return key[0], nil
-	case slices.Contains([]string{versions.Name(), erasedStreams.Name(), timerRows.Name(), pendingCalls.Name()}, table):
+	case table == versions.Name(), table == erasedStreams.Name(), outbox.IsIndex(table):
 		return key[len(key)-1], nil
 	}
 	return "", fmt.Errorf("table %q belongs to no stream, so the entity cannot be divided", table)

@@ -39,7 +39,7 @@ func (f *fleet) holds(i *jobInstance, stream string) bool {
 	return strings.Contains(i.Status(f.t.Context()).Held, fmt.Sprint(client.PartitionOf(stream, 6)))
 }
 
-// awaitEvents waits until the jobs have so many events each.
+// awaitEvents waits until the jobs have so many records each. Each event comes with one about its call or timer.
 func (f *fleet) awaitEvents(limit time.Duration, each int) {
 	f.t.Helper()
 	f.within(limit, "the jobs have their events", func() bool {
@@ -70,7 +70,7 @@ func TestDividedJobsOutliveAnOwnerAndItsStandby(t *testing.T) {
 		c := divided(b.jobs())
 		all := b.spread(c, 1)
 		b.ask(24)
-		b.awaitEvents(5*time.Second, 2)
+		b.awaitEvents(5*time.Second, 4)
 		all = b.spread(c, 6, all...)
 		b.verify(all[0])
 		all = slices.DeleteFunc(all, func(i *jobInstance) bool {
@@ -81,7 +81,7 @@ func TestDividedJobsOutliveAnOwnerAndItsStandby(t *testing.T) {
 			return holds
 		})
 		b.ask(24)
-		b.awaitEvents(2*jobLifetime, 3)
+		b.awaitEvents(2*jobLifetime, 6)
 		if calls := b.calls.Load(); len(all) != 4 || calls != 48 {
 			b.t.Errorf("%d instances are left, and have made %d calls", len(all), calls)
 		}
@@ -94,7 +94,7 @@ func TestDividedDigestWaitsForAnEmptyDisk(t *testing.T) {
 		c := divided(b.jobs())
 		first := b.spread(c, 1)[0]
 		b.ask(12)
-		b.awaitEvents(2*jobLifetime, 3)
+		b.awaitEvents(2*jobLifetime, 6)
 		time.Sleep(time.Second)
 		want, err := first.ops.Digest(b.t.Context(), "")
 		succeed(b.t, err)
@@ -119,7 +119,7 @@ func TestDividedTakeoverOfAlignedInputs(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		all[0].kill()
 		b.ask(12)
-		b.awaitEvents(4*time.Second, 2)
+		b.awaitEvents(4*time.Second, 4)
 	})
 }
 
@@ -143,7 +143,7 @@ func TestDividedRolloutAndRollback(t *testing.T) {
 				b.spread(c, 3, all...)
 			}
 		}
-		b.awaitEvents(2*jobLifetime, 3)
+		b.awaitEvents(2*jobLifetime, 6)
 		b.divide(all...)
 		time.Sleep(time.Second)
 		for _, i := range all {

@@ -44,7 +44,6 @@ type worker struct {
 	others      map[string]bool // streams with a call of another instance; used by run's goroutine only
 	othersCalls atomic.Bool     // others is not empty
 
-	unversioned unversionedCalls
 }
 
 func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
@@ -53,7 +52,6 @@ func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effe
 		env: e, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
 		limiter: newRateLimiter(effect.Rate, effect.Concurrency, e.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
-		unversioned: unversionedCalls{streams: map[string]bool{}},
 	}
 }
 
@@ -73,7 +71,6 @@ func (w *worker) run(ctx context.Context) {
 		}
 		w.startCalls(ctx)
 		w.othersCalls.Store(len(w.others) > 0)
-		w.unversioned.publish(w.now())
 		select {
 		case <-ctx.Done():
 			return
@@ -113,7 +110,6 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 	tx := w.core.Database().Begin()
 	defer tx.Discard()
 	intent, pending := w.effect.intentOf(tx, stream)
-	start := w.startOf(tx, &intent)
 	if err := tx.Err(); err != nil {
 		w.fail(err)
 		return false
@@ -128,20 +124,16 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 	}
 	w.slots <- struct{}{}
 	isRetry := w.backlog.begin(stream)
-	w.wait.Go(func() { w.call(ctx, intent, start, isRetry, failed) })
+	w.wait.Go(func() { w.call(ctx, intent, isRetry, failed) })
 	return true
 }
 
-// call makes one call and frees its slot. start may be nil.
-func (w *worker) call(ctx context.Context, intent Intent, start *callStart, isRetry, failed bool) {
+// call makes one call and frees its slot.
+func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) {
 	stack.Grow()
-	var outcome event.Event
-	err := w.recordStart(ctx, start)
-	if err == nil {
-		limited, cancel := context.WithTimeout(ctx, w.effect.Timeout)
-		outcome, err = w.attempt(limited, &intent)
-		cancel()
-	}
+	limited, cancel := context.WithTimeout(ctx, w.effect.Timeout)
+	outcome, err := w.attempt(limited, &intent)
+	cancel()
 	if failed {
 		w.failing.Add(-1)
 	}

@@ -28,12 +28,8 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		e.Type, e.Data = removed.EventType(), removed
 		return e, nil
 	}
-	if isCallStart(r) {
-		if outbox.IsRecord(r) {
-			c.decodeOutboxRecord(&e, r)
-		} else {
-			c.decodeCallStart(&e, r)
-		}
+	if outbox.IsInternal(r) {
+		c.decodeOutboxRecord(&e, r)
 		return e, nil
 	}
 	var err error
@@ -44,9 +40,6 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 			unwrapOf(c.decoders[r.Topic].Writer, r)
 		}
 		err = e.DecodeBy(c.decoders[r.Topic], r.LastHeader, r.Value)
-		if attribute, found := r.LastHeader("ce_" + journalAttribute); found && r.Topic == c.definition.Topic {
-			e.Effects = c.decodeJournal(e.ID, attribute)
-		}
 	}
 	if trusted := c.definition.trusted[r.Topic]; trusted != nil && err == nil {
 		err = trusted.route(&e)
@@ -86,7 +79,7 @@ func Encode(e *event.StoredEvent) (client.Event, error) {
 	}
 	wire := client.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time,
-		Extensions: append(make([]client.Attribute, 0, 6), // with room for the trace, the origin, the effects and the watermarks
+		Extensions: append(make([]client.Attribute, 0, 6), // with room for the trace, the origin, the result and the watermarks
 			client.Attribute{Name: correlationAttribute, Value: e.Correlation}, client.Attribute{Name: causationAttribute, Value: e.Causation}),
 		Data: data,
 		// The subject and the causes come from inputs, which may contain any characters. Rejecting

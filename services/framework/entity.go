@@ -39,8 +39,6 @@ type Entity[S any] struct {
 	trusted    map[string]*trustedTopic
 	unordered  []string
 	tables     []string // the names of the Rows
-	timers     []timer[S]
-	calls      []call[S]
 	outbox     outboxDeclarations[S]
 	personal   personalTypes
 	starts     map[reaction]time.Time
@@ -53,17 +51,11 @@ type Entity[S any] struct {
 	reads       []deploy.Read
 	firstNames  firstNames
 	retired     []deploy.Item
-	fromNow     []string // from FromNowOn
-	repeats     []string // from AllowRepeat
 }
 
-// An entityRow is everything that the fold keeps for one stream.
+// An entityRow is the stored form of a stream's state.
 type entityRow[S any] struct {
-	State  S                     `json:"state"`
-	Timers map[string]timerState `json:"timers,omitempty"`
-	Calls  map[string]callState  `json:"calls,omitempty"`
-	// Unclaimed is empty unless a release with another fold has written events of the stream.
-	Unclaimed map[string]unclaimed `json:"unclaimed,omitempty"`
+	State S `json:"state"`
 }
 
 // A handler is the decision on one input, with the input's data bound. It travels as the value of
@@ -126,7 +118,7 @@ func EventWithRows[S, E any](c *Entity[S], name string, fold func(f Folder, s *S
 }
 
 func (c *Entity[S]) addEvent(name string, described deploy.Event, fold func(Folder, *S, any), decode func([]byte) (event.Event, error)) {
-	if name == "" || name == callStartedType || c.folds[name] != nil {
+	if name == "" || name == outbox.Type || c.folds[name] != nil {
 		mistake("event %q of %s needs a name of its own", name, c.name)
 	}
 	c.events[name], c.folds[name], c.decoders[name] = described, fold, decode
@@ -169,31 +161,20 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 
 // Definition implements Component.
 func (c *Entity[S]) Definition() Definition {
-	shape := slices.Clone(c.shape)
-	for _, effect := range c.effectNames(c.fromNow) {
-		shape = append(shape, "from-now "+effect)
-	}
 	d := Definition{
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
 		StateVersion: c.version, Partitioned: []string{c.topic.Name}, divided: c.divided,
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.foldFor(nil), foldFor: c.foldFor, Stream: targetOf, Erase: c.erase,
-		shape: strings.Join(slices.Sorted(slices.Values(shape)), "\n"), starts: c.starts, rules: c.rules,
+		Fold:     c.fold, isEntity: true, Stream: targetOf, Erase: c.erase,
+		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), starts: c.starts, rules: c.rules,
 		declared: c.describe(), eventDecoders: c.decoders, firstNames: c.firstNames,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
-		sources: c.sources, hasTimers: len(c.timers) > 0, personal: c.personal, decideWithKeys: c.decide,
+		sources: c.sources, personal: c.personal, decideWithKeys: c.decide,
 	}
 	if c.renamed != "" {
 		d.Name, d.firstName = c.renamed, c.name
-	}
-	d.timersOf = func(tx *state.Tx, stream string) map[string]timerState {
-		row, _ := c.rows.Get(tx, stream)
-		return row.Timers
-	}
-	if len(c.calls)+len(c.timers) > 0 {
-		d.sampleOf = c.sampleOf
 	}
 	c.addTrusted(&d)
 	c.checkRules()
@@ -201,13 +182,6 @@ func (c *Entity[S]) Definition() Definition {
 		if !slices.Contains(d.Inputs, topic) {
 			mistake("%s does not read the unordered topic %s: declare a reaction with On", c.name, topic)
 		}
-	}
-	for _, t := range c.timers {
-		d.timers = append(d.timers, t.schedule)
-	}
-	for _, call := range c.calls {
-		call.effect.handlesLate = call.late != nil
-		d.Effects = append(d.Effects, call.effect)
 	}
 	c.outbox.addTo(&d)
 	return d
@@ -227,62 +201,29 @@ func (c *Entity[S]) Get(tx *state.Tx, stream string) (S, bool) {
 // State implements Component.
 func (c *Entity[S]) State(tx *state.Tx, stream string) (any, bool) { return c.Get(tx, stream) }
 
-// foldFor returns the entity's fold. It calls observe, which may be nil, for each event and each call or timer.
-func (c *Entity[S]) foldFor(observe func(effect string, result foldedEffect)) func(*state.Tx, event.StoredEvent) error {
-	fromNow := c.effectNames(c.fromNow)
-	return func(tx *state.Tx, e event.StoredEvent) error {
-		return c.fold(&journal{tx: tx, stream: e.Stream, at: e.Time, text: e.Effects, fromNow: fromNow, observe: observe}, &e)
-	}
-}
-
-func (c *Entity[S]) fold(j *journal, e *event.StoredEvent) (err error) {
+func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) (err error) {
 	data := e.Data
 	switch d := data.(type) {
 	case *encoded:
-		if data, j.draft = d.named, &d.journal; len(c.calls) > 0 {
-			d.journal = []byte{} // That no call is wanted is worth recording too.
-		}
+		data = d.named
 	case unread:
-		if d == outbox.Type && e.Causation != "" {
-			return outbox.Fold(j.tx, e)
-		}
-		if d == callStartedType {
-			return c.foldCallStart(j, e)
+		if d == outbox.Type {
+			return outbox.Fold(tx, &e)
 		}
 		if data, err = c.decoders[e.Type](e.Value); err != nil {
 			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)
 		}
 	}
-	c.rows.Update(j.tx, func(row *entityRow[S], _ bool) {
-		if j.unclaimed = row.Unclaimed; strings.Contains(j.text, ",ended") {
-			c.keepEndedCalls(j, row)
-			c.keepEndedTimers(j, row)
-		}
-		c.folds[e.Type](Folder{j.tx, e.Stream}, &row.State, data.(named).value)
-		for i := 0; i < len(c.calls) && err == nil; i++ {
-			err = c.foldCall(j, row, e, &c.calls[i])
-		}
-		for i := range c.timers {
-			c.foldTimer(j, row, e, &c.timers[i])
-		}
-		row.Unclaimed = j.unclaimed
-	}, e.Stream)
-	return err
+	c.rows.Update(tx, func(row *entityRow[S], _ bool) { c.folds[e.Type](Folder{tx, e.Stream}, &row.State, data.(named).value) }, e.Stream)
+	return nil
 }
 
-// erase removes the state, the rows, the timers and the calls of a stream.
+// erase removes the state, the rows and the command results of a stream.
 func (c *Entity[S]) erase(tx *state.Tx, _, stream string) {
-	row, _ := c.rows.Get(tx, stream)
-	for name, t := range row.Timers {
-		timerRows.Delete(tx, name, timeKey(t.At), stream)
-	}
-	for name := range row.Calls {
-		pendingCalls.Delete(tx, name, stream)
-	}
 	for _, name := range c.tables {
 		rowsTable[struct{}](name).DeleteAll(tx, stream)
 	}
-	commandResults.DeleteAll(tx, stream) // That includes the rows of unrecorded.
+	commandResults.DeleteAll(tx, stream)
 	c.rows.Delete(tx, stream)
 }
 
@@ -305,12 +246,10 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 		if call := c.outbox.call(value.name); call != nil {
 			return call.respond(d, row.State, value, in.ID)
 		}
-		return d.decision(c.respond(d, &row, value, in.ID))
 	case dueTimer:
 		if timer := c.outbox.timer(value.name); timer != nil {
 			return timer.fire(d, row.State, in.ID)
 		}
-		return d.decision(c.fire(d, &row, value.name, in.ID))
 	}
 	return Decision{}, fmt.Errorf("%s is not an input of %s: make commands with NewCommand", in.Type, c.name)
 }

@@ -3,7 +3,6 @@ package framework
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -81,38 +80,6 @@ func TestWrongDeclarations(t *testing.T) {
 	}
 }
 
-func TestTimerRowsFollowTheState(t *testing.T) {
-	c := lamps()
-	Timer(c, "off", func(s lamp) (time.Time, bool) { return s.Off, true }, func(*Decider, lamp) error { return nil })
-	core := NewCore(c.Definition(), newCore(t).Database())
-	tx := core.Database().Begin()
-	defer tx.Discard()
-	noon := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	for _, step := range []struct {
-		stream string
-		off    time.Time
-		want   string
-	}{
-		{"a", noon, "a 12"},
-		{"b", noon.Add(-time.Hour).In(time.FixedZone("", 5*3600)), "b 11 a 12"},
-		{"b", noon.Add(time.Hour), "a 12 b 13"},
-		{"a", time.Time{}, "b 13"},
-	} {
-		e := newInput("lamps", "switched", step.stream, "")
-		e.Data = named{"switched", switched{step.off}}
-		if err := core.apply(tx, e); err != nil {
-			t.Fatal(err)
-		}
-		var got []string
-		for in := range core.Timers(tx) {
-			got = append(got, fmt.Sprint(in.Stream, " ", in.Time.Hour()))
-		}
-		if strings.Join(got, " ") != step.want {
-			t.Errorf("timers %q, want %s", got, step.want)
-		}
-	}
-}
-
 // A session retries or parks by the kind of an error, so a handler's error must not pass for one.
 func TestHandlerErrorsHaveNoKind(t *testing.T) {
 	c := lamps()
@@ -124,29 +91,6 @@ func TestHandlerErrorsHaveNoKind(t *testing.T) {
 	_, err = NewCore(c.Definition(), newCore(t).Database()).Decide("a", []Input{{StoredEvent: in}}, time.Time{})
 	if !errors.Is(err, errUndecidable) || errors.Is(err, ErrParked) {
 		t.Errorf("got %v, want an error that is only undecidable", err)
-	}
-}
-
-// The limit is a setting, so it must not be in the rows that a rebuild compares.
-func TestTimeoutFollowsItsLimit(t *testing.T) {
-	database, noon := newCore(t).Database(), time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
-	withLimit := func(limit time.Duration) *Core {
-		c := lamps()
-		Timeout(c, "off", limit, func(lamp) bool { return true }, func(d *Decider, _ lamp) error { return d.Append(switched{}) })
-		return NewCore(c.Definition(), database)
-	}
-	before, after := withLimit(time.Hour), withLimit(time.Minute)
-	e := newInput("lamps", "switched", "a", "")
-	e.Time, e.Data = noon, named{"switched", switched{}}
-	tx := database.Begin()
-	err := before.apply(tx, e)
-	timers := slices.Collect(after.Timers(tx))
-	if err := errors.Join(err, tx.Commit()); err != nil || len(timers) != 1 || timers[0].Time.Sub(noon) != time.Minute {
-		t.Fatalf("timers %+v, %v", timers, err)
-	}
-	draft, err := after.Decide("a", timers, timers[0].Time)
-	if err != nil || len(draft.Events) != 1 || draft.Events[0].Extension(causationAttribute) != e.ID {
-		t.Errorf("got %+v, %v; want one event caused by %s", draft.Events, err, e.ID)
 	}
 }
 

@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
@@ -59,8 +58,6 @@ func TestErasedStream(t *testing.T) {
 	appendIt := func(d *Decider, _, n int) error { return d.Append(n) }
 	Event(c, "added", add)
 	Command(c, "add", appendIt)
-	Timer(c, "timer", func(int) (time.Time, bool) { return time.Unix(1, 0), true }, func(*Decider, int) error { return nil })
-	Call(c, "call", func(n int) (int, bool) { return n, true }, func(context.Context, string, int) (int, error) { return 0, nil }, appendIt)
 	m := NewReadModel[int]("sums")
 	Project(m, "notes", "added", nil, add)
 	Project(m, "notes", client.TruncatedType, nil, func(s *int, _ client.Truncation) { *s = 0 })

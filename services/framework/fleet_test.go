@@ -126,7 +126,25 @@ func (f *fleet) jobs() *framework.Entity[job] {
 	framework.Event(c, "asked", func(s *job, _ jobAsked) { s.Asked++ })
 	framework.Event(c, "done", func(s *job, _ jobDone) { s.Done++ })
 	framework.Event(c, "expired", func(s *job, _ jobExpired) { s.Expired++ })
-	framework.Command(c, "ask", func(d *framework.Decider, _ job, e jobAsked) error { return d.Append(e) })
+	expiry := framework.NewTimer(c, "expiry", func(d *framework.Decider, _ job, e jobExpired) error { return d.Append(e) })
+	work := framework.NewCall(c, "work",
+		func(context.Context, string, int) (jobDone, error) {
+			f.calls.Add(1)
+			time.Sleep(jobCallTime)
+			return jobDone{}, nil
+		},
+		func(d *framework.Decider, _ job, _ int, e jobDone) error { return d.Append(e) },
+		func(e *framework.Effect) { e.Concurrency = f.slots })
+	ask := func(d *framework.Decider, _ job, e jobAsked) error {
+		if len(expiry.Pending(d)) == 0 {
+			expiry.Start(d, d.Now().Add(jobLifetime), jobExpired{})
+		}
+		if len(work.Pending(d)) == 0 {
+			work.Start(d, 0)
+		}
+		return d.Append(e)
+	}
+	framework.Command(c, "ask", ask)
 	framework.On(c, "requests", "", nil, func(d *framework.Decider, s job, e jobAsked) error {
 		f.decisions.Add(1)
 		switch {
@@ -135,18 +153,8 @@ func (f *fleet) jobs() *framework.Entity[job] {
 		case s.Asked > 0:
 			return nil
 		}
-		return d.Append(e)
+		return ask(d, s, e)
 	})
-	framework.Timeout(c, "expiry", jobLifetime, func(s job) bool { return s.Asked > s.Expired },
-		func(d *framework.Decider, _ job) error { return d.Append(jobExpired{}) })
-	framework.Call(c, "work", func(s job) (int, bool) { return 0, s.Asked > s.Done },
-		func(context.Context, string, int) (jobDone, error) {
-			f.calls.Add(1)
-			time.Sleep(jobCallTime)
-			return jobDone{}, nil
-		},
-		func(d *framework.Decider, _ job, e jobDone) error { return d.Append(e) },
-		func(e *framework.Effect) { e.Concurrency = f.slots })
 	return c
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
 
@@ -67,33 +66,21 @@ func TestWalletsKeepAnInputThatOthersHavePassed(t *testing.T) {
 	}
 }
 
-func TestWalletsListLateResponses(t *testing.T) {
-	for _, tune := range [][]func(*framework.Effect){nil, {framework.KeyedByStream}} {
-		withBank(t, func(b *bank) {
-			b.send("a", "move", 1)
-			b.send("b", "move", 1)
-			i := b.up(slowCheck(b.wallets(), tune...))
-			b.expect("1 -1", "a", "b")
-			if listed := b.rejected(i); strings.Count(listed, " 4711 ") != 2 || !strings.Contains(i.logged.String(), "OnLate") {
-				t.Errorf("listed %s, logged %s", listed, &i.logged)
-			}
-		})
-	}
-}
-
 func TestWalletsReadAddedPartitions(t *testing.T) {
 	withBank(t, func(b *bank) {
 		view := framework.NewReadModel[int]("view")
 		framework.Project(view, "in", "move", nil, func(sum *int, e moved) { *sum += e.N })
-		b.up(slowCheck(b.wallets()))
+		b.up(b.walletsWithReturn())
 		reader := b.up(view)
 		_, err := b.admin.CreatePartitions(b.t.Context(), 1, "in")
 		succeed(b.t, err)
-		r := b.event("a", "move", 1)
-		r.Partition = 1
-		b.produce(r)
+		for _, eventType := range []string{"move", "lend"} {
+			r := b.event("a", eventType, 1)
+			r.Partition = 1
+			b.produce(r)
+		}
 		time.Sleep(10 * time.Second)
-		b.expect("1 -1", "a")
+		b.expect("1 1 -1", "a")
 		awaitComponentState(b.t, reader.Service, view, "a", 1)
 	})
 }
@@ -150,34 +137,27 @@ func TestWalletsSayWhyTheyWait(t *testing.T) {
 	withBank(t, func(b *bank) {
 		c := b.wallets()
 		framework.On(c, "misspelled", "move", nil, b.move)
-		framework.Call(c, "check", func(s wallet) (int, bool) { return s.Balance, true },
+		check := framework.NewCall(c, "check",
 			func(_ context.Context, _ string, n int) (moved, error) {
 				return moved{1 / n}, errors.New("wrong API key")
-			}, b.move)
+			}, func(d *framework.Decider, s wallet, _ int, e moved) error { return b.move(d, s, e) })
+		framework.Command(c, "check", func(d *framework.Decider, _ wallet, n int) error { check.Start(d, n); return nil })
 		i := b.up(c)
 		if detail := i.Status(b.t.Context()).Detail; !strings.Contains(detail, "misspelled does not exist") {
 			t.Errorf("the status says %q", detail)
 		}
-		b.command(i, "a", 0)
-		b.command(i, "b", 1)
+		for _, n := range []string{"0", "1"} {
+			in, err := c.NewCommand("check", n, "", []byte(n))
+			succeed(t, err)
+			_, err = i.Command(b.t.Context(), in)
+			succeed(t, err)
+		}
 		time.Sleep(10 * time.Second)
 		for text, want := range map[string]int{"wrong API key": 1, "divide by zero": 1, "misspelled does not exist": 1, "not responding": 0} {
 			if got := strings.Count(i.logged.String(), text); got != want {
 				t.Errorf("%q is logged %d times, want %d", text, got, want)
 			}
 		}
-	})
-}
-
-func TestWalletsHandleLateResponses(t *testing.T) {
-	withBank(t, func(b *bank) {
-		c := slowCheck(b.wallets())
-		framework.OnLate(c, "check", func(d *framework.Decider, _ wallet, request, response int) error {
-			return d.Append(moved{request}, moved{response})
-		})
-		b.send("a", "move", 1)
-		b.up(c)
-		b.expect("1 -1 7 4711", "a")
 	})
 }
 
@@ -215,25 +195,5 @@ func TestWalletsReleaseParkedInputsInOrder(t *testing.T) {
 		_, err := i.ops.ReplayParked(b.t.Context())
 		succeed(b.t, err)
 		b.expect("13 -1 2 3 -17", "a")
-	})
-}
-
-// An earlier release records the response to a KeyedByStream call without naming the call.
-func TestWalletsTakeNoRepeatedResponseForALateOne(t *testing.T) {
-	withBank(t, func(b *bank) {
-		i := b.up(slowCheck(b.wallets(), framework.KeyedByStream))
-		b.command(i, "a", 1)
-		time.Sleep(500 * time.Millisecond)
-		stream := b.log.Stream("wallets", "a")
-		events, _, err := stream.Read(b.t.Context(), client.ReadRequest{})
-		succeed(b.t, err)
-		_, err = stream.Append(b.t.Context(), 0, client.Event{
-			ID: event.StepID("wallets", "moved", "a"), Type: "moved", Source: event.Source("wallets"), Time: time.Now(),
-			Data: []byte(`{"N":4711}`), Extensions: []client.Attribute{{Name: "causationid", Value: events[0].ID}},
-		})
-		succeed(b.t, err)
-		if b.expect("1 4711", "a"); strings.Contains(b.rejected(i), "4711") {
-			t.Errorf("listed %s", b.rejected(i))
-		}
 	})
 }

@@ -17,11 +17,8 @@ func (d *Definition) Subscriptions() map[string][]string {
 	return types
 }
 
-// TimerNames returns the names of the timers and timeouts, for tests.
+// TimerNames returns the names of the timers, for tests.
 func (d *Definition) TimerNames() (names []string) {
-	for _, t := range d.timers {
-		names = append(names, t.name)
-	}
 	for _, t := range d.outboxTimers {
 		names = append(names, t.name)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
@@ -92,7 +93,7 @@ func (c *lossCheck) search(ctx context.Context) (map[string][]checkpoints.Trunca
 			c.logger.Info("comparing the decisions with the restored inputs", "service", d.Name, "read", read, "total", end.Events()-start.Events())
 		}
 		// A decision that only starts a call or a timer has its watermarks in the record of that start.
-		if source, _ := r.LastHeader(event.HeaderSource); string(source) != own && !isCallStart(&r) {
+		if source, _ := r.LastHeader(event.HeaderSource); string(source) != own && !outbox.IsInternal(&r) {
 			return nil
 		}
 		text, _ := r.LastHeader("ce_" + watermarkAttribute)

@@ -133,9 +133,6 @@ func (s *Service) Status(ctx context.Context) Status {
 			status.addDetail("%d calls of %s have no outcome after several attempts, the oldest in stream %q", count, w.effect.Name, oldest)
 		}
 	}
-	for _, w := range current.member.workers {
-		w.unversioned.addTo(&status, w.effect.Name, s.config.Now())
-	}
 	if failing := current.member.timers.failing.Load(); failing != nil {
 		status.FailingTimers = failing.count
 		status.addDetail("timer %s fails and is retried; the service's log says why", failing.name)
@@ -155,7 +152,6 @@ func (s *Service) Status(ctx context.Context) Status {
 	status.KeptAcrossBuilds = current.keptAcrossBuilds()
 	current.division.addTo(&status)
 	current.losses.addTo(&status)
-	current.watch.addTo(&status)
 	lag, err := current.lag(ctx)
 	if err != nil {
 		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())

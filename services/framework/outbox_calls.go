@@ -2,12 +2,14 @@ package framework
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -42,12 +44,12 @@ func NewCall[S, Q, R any](c *Entity[S], name string, send func(ctx context.Conte
 	for _, f := range tune {
 		f(&effect)
 	}
-	if effect.Name != "" || effect.Pending != nil || effect.Call != nil || !effect.ownIDs {
-		mistake("call %q may tune only the limits of its Effect; in place of KeyedByStream, put the stream's id into the request", name)
+	if effect.Name != "" || effect.Pending != nil || effect.Call != nil {
+		mistake("call %q may tune only the limits of its Effect, not Name, Pending or Call", name)
 	}
 	effect.Name, effect.Pending, effect.pendingOf, effect.queueOf = name, n.firstCalls, n.firstCall, n.queue
 	c.outbox.calls = append(c.outbox.calls, outboxCall[S]{
-		outboxName: n, effect: sendingFromOutbox(effect, marking, send),
+		outboxName: n, effect: sending(effect, marking, send),
 		handle: func(d *Decider, s S, r callResponse) error {
 			request, err := unmarshal[Q](name, r.request)
 			if err != nil {
@@ -102,15 +104,39 @@ func (c *outboxCall[S]) respond(d *Decider, s S, r callResponse, key string) (De
 	return c.end(d, key, func() error { return c.handle(d, s, r) })
 }
 
-// sendingFromOutbox is sending for a request that must fit its type without a loss.
-func sendingFromOutbox[Q, R any](effect Effect, marking personal.Marking, send func(context.Context, string, Q) (R, error)) Effect {
+// sending returns the effect of a NewCall with the function that sends its requests.
+func sending[Q, R any](effect Effect, marking personal.Marking, send func(context.Context, string, Q) (R, error)) Effect {
+	name := effect.Name
 	effect.withSender = func(other any) (Effect, error) {
 		if other, ok := other.(func(context.Context, string, Q) (R, error)); ok {
-			return sendingFromOutbox(effect, marking, other), nil
+			return sending(effect, marking, other), nil
 		}
-		return Effect{}, fmt.Errorf("call %s is sent by a %T, not by a %T", effect.Name, send, other)
+		return Effect{}, fmt.Errorf("call %s is sent by a %T, not by a %T", name, send, other)
 	}
-	return sending(effect, marking, readStored[Q], send)
+	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("call %s panicked: %s", name, panics.Describe(cause))
+			}
+		}()
+		q, err := readStored[Q](name, intent.Row.(json.RawMessage))
+		if err == nil && marking.Personal {
+			err = decrypt(ctx, keys, &q)
+		}
+		if err != nil {
+			return nil, err
+		}
+		response, err := send(ctx, intent.Cause.ID, q)
+		if err != nil {
+			return nil, err
+		}
+		return named{name, callResponse{name, intent.Row.(json.RawMessage), response}}, nil
+	}
+	effect.withKeys = func(keys *personal.Keys) func(context.Context, Intent) (event.Event, error) {
+		return func(ctx context.Context, intent Intent) (event.Event, error) { return attempt(ctx, keys, intent) }
+	}
+	effect.Call = effect.withKeys(nil)
+	return effect
 }
 
 // firstCalls implements Effect.Pending.

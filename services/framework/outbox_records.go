@@ -14,8 +14,9 @@ import (
 )
 
 // decodeOutboxRecord makes a record an event of its own entity. All other readers skip it like a truncation marker.
+// So does the entity if the record has no changes.
 func (c *Core) decodeOutboxRecord(e *event.StoredEvent, r *client.Record) {
-	if e.Type, e.Data = outbox.Type, (removal{}); r.Topic != c.definition.Topic || c.definition.foldFor == nil {
+	if e.Type, e.Data = outbox.Type, (removal{}); r.Topic != c.definition.Topic || !c.definition.isEntity || !outbox.IsRecord(r) {
 		return
 	}
 	text := func(name string) string {
@@ -41,7 +42,7 @@ func (c *Core) draftOutboxRecord(in *Input, stream, seed string, changes []outbo
 // eraseStream is erase for the marker e. It lists the calls and timers that end with the stream among the rejected inputs.
 func (c *Core) eraseStream(tx *state.Tx, e *event.StoredEvent) {
 	effects := map[string]bool{}
-	if c.definition.foldFor != nil {
+	if c.definition.isEntity {
 		for entry := range outbox.OfStream(tx, e.Stream) {
 			effects[strings.Replace(entry.Effect, ":", " ", 1)] = true
 		}

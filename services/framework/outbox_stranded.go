@@ -36,7 +36,7 @@ type stranded struct {
 
 // search reads nothing unless another release has declared a name that this one neither has nor retires.
 func (w *strandedWatch) search() error {
-	if w.definition.foldFor == nil || time.Now().Before(w.next) {
+	if !w.definition.isEntity || time.Now().Before(w.next) {
 		return nil
 	}
 	now := w.now()

@@ -111,23 +111,14 @@ func TestPendingRequestsMustFitTheirType(t *testing.T) {
 	})
 }
 
-func TestConditionIsNotReplacedInOneRelease(t *testing.T) {
-	declareCondition := func(name string) func(*Entity[gymMember]) {
-		return func(c *Entity[gymMember]) {
-			Call(c, name, func(s gymMember) (int, bool) { return s.Visits, true },
-				func(context.Context, string, int) (bool, error) { return false, errors.New("down") }, func(*Decider, gymMember, bool) error { return nil })
-		}
-	}
+func TestStatusNamesTheOldestStuckCall(t *testing.T) {
 	withGym(t, func(g *gym) {
-		g.must(g.deploy(0, g.release(gymRelease{calls: []string{}, declare: declareCondition("charge")}), false))
+		g.losesResponses.Store(true)
+		g.must(g.deploy(0, g.release(gymRelease{}), false))
 		g.command(0, "a", "visit", nil)
-		for _, name := range []string{"charge", "collect"} {
-			g.expectPlan(g.release(gymRelease{calls: []string{name}}), "status 1", "call charge loses its condition and handlers can start "+name, "two deployments")
-		}
-		g.must(g.deploy(0, g.release(gymRelease{calls: []string{"collect"}, declare: declareCondition("charge")}), true))
-		g.expectPlan(g.release(gymRelease{calls: []string{"collect"}}), "status 1", "call charge is gone before the change-over has ended, so pending ones would be lost (1, ")
-		g.must(g.deploy(0, g.release(gymRelease{calls: []string{"collect"}, declare: func(c *Entity[gymMember]) { c.RetireCall("charge") }}), true))
-		g.expectPlan(g.release(gymRelease{calls: []string{}, declare: declareCondition("collect")}), "status 1", "call collect is gone and the condition of collect holds for past events")
+		g.awaitStatus(0, func(s Status) bool {
+			return strings.Contains(s.Detail, `1 calls of charge have no outcome after several attempts, the oldest in stream "a"`)
+		})
 	})
 }
 
@@ -281,11 +272,7 @@ func TestWrongOutboxDeclarations(t *testing.T) {
 	for want, mistaken := range map[string]func(*Entity[gymMember]){
 		"declared twice":           func(c *Entity[gymMember]) { declare(c, "charge") },
 		"belongs to a renamed one": func(c *Entity[gymMember]) { declare(c, "debit"); c.RenameCall("charge", "debit") },
-		"choose another name": func(c *Entity[gymMember]) {
-			Timeout(c, "remind", time.Hour, func(gymMember) bool { return true }, func(*Decider, gymMember) error { return nil })
-		},
-		"in place of KeyedByStream": func(c *Entity[gymMember]) { declare(c, "debit", KeyedByStream) },
-		"still declared":            func(c *Entity[gymMember]) { c.RetireCall("charge") },
+		"only the limits":          func(c *Entity[gymMember]) { declare(c, "debit", func(e *Effect) { e.Name = "other" }) },
 	} {
 		func() {
 			defer func() {

@@ -165,3 +165,42 @@ func (l *timerLoop) touchOutbox(records []client.Record) {
 		}
 	}
 }
+
+// A dueTimer is the value of a timer's input, whose id is the key of the timer.
+type dueTimer struct{ name string }
+
+// timerCause returns the cause of a timer's events.
+func timerCause(stream, name, key string) state.Cause {
+	return state.Cause{Stream: stream, ID: key, Origin: "timer-" + name}
+}
+
+// Timers yields the inputs of the pending timers, earliest first. An input's Time is the due time.
+func (c *Core) Timers(tx *state.Tx) iter.Seq[Input] {
+	all := func(func(Input) bool) {}
+	for _, n := range c.definition.outboxTimers {
+		all = mergeByTime(all, n.dueInputs(tx))
+	}
+	return all
+}
+
+// mergeByTime merges two sequences that are sorted by time.
+func mergeByTime(left, right iter.Seq[Input]) iter.Seq[Input] {
+	return func(yield func(Input) bool) {
+		next, stop := iter.Pull(left)
+		defer stop()
+		l, more := next()
+		for r := range right {
+			for ; more && !l.Time.After(r.Time); l, more = next() {
+				if !yield(l) {
+					return
+				}
+			}
+			if !yield(r) {
+				return
+			}
+		}
+		for more && yield(l) {
+			l, more = next()
+		}
+	}
+}

@@ -78,15 +78,16 @@ func TestStuckWorkShows(t *testing.T) {
 	var cured atomic.Bool
 	c := jars("jars")
 	framework.Event(c, "jar.broken", func(s *jar, _ struct{}) { s.Beans /= s.Beans - 1 })
-	framework.Timeout(c, "spoil", time.Millisecond, func(s jar) bool { return s.Beans == 5 }, func(d *framework.Decider, _ jar) error {
+	spoil := framework.NewTimer(c, "spoil", func(d *framework.Decider, _, e jar) error {
 		if !cured.Load() {
 			panic("mould")
 		}
-		return d.Append(jar{1})
+		return d.Append(e)
 	})
+	framework.Command(c, "open", func(d *framework.Decider, _, e jar) error { spoil.Start(d, d.Now(), e); return d.Append(e) })
 	cluster := testcluster.Embedded(t, 1)
 	p := startPantry(t, cluster, t.TempDir(), c)
-	wantResponse(t, p.caller, fillJar("a", "1", `{"Beans":5}`), 200, "")
+	wantResponse(t, p.caller, commandCall("/jars/a/open", "1", `{"Beans":5}`), 200, "")
 	p.await("log", "mould "+place)
 	p.await("/ops/status", `timer spoil fails.*"failingTimers":1`)
 	p.await("/metrics", `stela_service_failing_timers{service="jars"} 1`)

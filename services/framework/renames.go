@@ -48,7 +48,7 @@ func (f firstNames) of(kind deploy.Kind, name string) string {
 	return cmp.Or(f[deploy.Item{Kind: kind, Name: name}], name)
 }
 
-// effect returns the name of a call or a timer in the attribute "effects".
+// effect returns the name of a call or a timer in the log.
 func (f firstNames) effect(kind deploy.Kind, name string) string {
 	return kind.Effect(f.of(kind, name))
 }
@@ -66,7 +66,9 @@ func (c *Entity[S]) RenameCall(first, name string) { c.firstNames.add(deploy.Cal
 func (c *Entity[S]) RenameTimer(first, name string) { c.firstNames.add(deploy.Timer, first, name) }
 
 // RetireCall says that a call was removed and not renamed. Its pending calls are never sent, unless a later release
-// declares it again. A release needs it to remove a NewCall that is pending, or to replace a Call by another one.
+// declares it again. A release needs it to remove a NewCall that is pending.
+//
+// It also retires a call that a version up to 0.7 has derived from a condition. A NewCall may then take the name.
 func (c *Entity[S]) RetireCall(name string) {
 	c.retired = append(c.retired, deploy.Item{Kind: deploy.Call, Name: name})
 }

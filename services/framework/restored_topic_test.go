@@ -37,7 +37,7 @@ func (f *fleet) startOrRefusal() string {
 }
 
 func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
-	const short, unknown = "at least 1 events, and now has 0", "may lack the last ones"
+	const short, unknown = "at least 2 events, and now has 0", "may lack the last ones"
 	decide := func(f *fleet) { f.ask(1); time.Sleep(jobCallTime / 2) }
 	for name, test := range map[string]struct {
 		end     func(f *fleet, a, b *jobInstance)

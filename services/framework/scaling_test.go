@@ -35,9 +35,10 @@ func TestScaleCallsAreBacklog(t *testing.T) {
 
 func TestScaleCommandWaitsForTheStart(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
-		in, err := f.jobs().NewCommand("ask", "job", "", []byte("{}"))
+		c := f.jobs()
+		in, err := c.NewCommand("ask", "job", "", []byte("{}"))
 		succeed(t, err)
-		if result, err := f.start().Command(t.Context(), in); err != nil || !result.Wrote {
+		if result, err := f.run(c, vfs.NewMem()).Command(t.Context(), in); err != nil || !result.Wrote {
 			t.Errorf("%+v, %v", result, err)
 		}
 	})

@@ -43,7 +43,6 @@ type session struct {
 	division  *division // nil unless the entity is divided
 	stranded  *strandedWatch
 	losses    *lossCheck
-	watch     *conditionWatch
 	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
@@ -83,8 +82,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	for _, effect := range s.definition.Effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
-	watch := &conditionWatch{env: e, impure: map[string]bool{}}
-	folder.touch = func(records []client.Record) { member.touch(records); watch.touch(records) }
+	folder.touch = member.touch
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
 		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, rebuild: &s.rebuild, released: func() {
@@ -101,7 +99,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
-		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared}, watch: watch,
+		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
 }
 
@@ -113,7 +111,6 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 		s.spawn(s.maintain)
 		s.background.start(func() { s.writer.holds.Run(s.ctx) })
 		s.background.start(func() { s.losses.run(s.ctx) })
-		s.background.start(func() { s.watch.run(s.ctx) })
 		err = s.member.run(s.ctx, identity, s.routes.cohort)
 	}
 	s.fail(err)

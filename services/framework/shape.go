@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -100,7 +101,7 @@ func (c *Core) checkShape() error {
 	tx := c.database.Begin()
 	release, folded := c.definition.describe(), tx.Folded()
 	stored, isMarked := unmarkShape(tx.Shape())
-	c.unmarked = len(folded) > 0 && !isMarked && c.definition.foldFor != nil
+	c.unmarked = len(folded) > 0 && !isMarked && c.definition.isEntity
 	c.outdated = len(folded) > 0 && (!release.Fits(stored) || release.Rows != "" && !tx.CausesComplete().Includes(folded))
 	c.outdated = c.outdated || c.hasOtherVersion() || c.unmarked && len(release.Outbox) > 0
 	switch {
@@ -160,9 +161,12 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 		return keep()
 	case s.core.hasOtherVersion():
 		return fmt.Errorf("%s: the state has version %d, and cannot be folded again without the oldest events (the log starts at %s): remove SetStateVersion", d.Name, database.Version(), start)
-	case !d.hasIndexes && (tx.Shape() == "" || deploy.ParseShape(tx.Shape()).Rows == d.shape): // The rows can still be read.
+	case !d.hasIndexes && (tx.Shape() == "" || deploy.ParseShape(tx.Shape()).OwnRows() == d.shape): // The rows can still be read.
 		if mayLackOutbox {
 			s.logger.Warn("the state cannot be folded again without the oldest events, so it lacks any call or timer that was started while version 0.6 had it", "service", d.Name)
+		}
+		for _, condition := range deploy.ParseShape(stored).Conditions() {
+			outbox.DeleteCondition(tx, condition.Name)
 		}
 		tx.SetShape(markShape(shape))
 		return errors.Join(tx.Commit(), s.core.recoverParked())

@@ -96,22 +96,6 @@ func (l *timerLoop) touch(records []client.Record) {
 	if len(l.definition.outboxTimers) > 0 {
 		l.touchOutbox(records)
 	}
-	if len(l.definition.timers) == 0 {
-		return
-	}
-	tx := l.core.Database().Begin()
-	defer tx.Discard() // The next fold of an unreadable row reports it.
-	horizon := l.now().Add(fullScanPeriod)
-	for i := range records {
-		if r := &records[i]; l.definition.hasTimerWithin(max(fullScanPeriod, horizon.Sub(r.Time))) {
-			set := l.definition.timersOf(tx, string(r.Key))
-			for _, timer := range l.definition.timers {
-				if t, found := set[timer.name]; found && !t.Fired {
-					l.alarm.advance(t.At.Add(timer.delay))
-				}
-			}
-		}
-	}
 }
 
 // run fires timers when they are due, until ctx ends. An error ends the session.

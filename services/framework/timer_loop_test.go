@@ -8,20 +8,20 @@ import (
 )
 
 func TestTimersFireOnTime(t *testing.T) {
-	withDepot(t, func(d *depot) {
-		d.must(d.deploy(0, d.release(tariff{}), false))
+	withGym(t, func(d *gym) {
+		d.must(d.deploy(0, d.release(gymRelease{}), false))
 		for _, stream := range []string{"a", "b", "c"} {
-			d.command(0, stream, "open", nil)
+			d.command(0, stream, "visit", time.Second)
 			time.Sleep(300 * time.Millisecond)
 		}
 		time.Sleep(2 * time.Second)
 
 		opened, fired := map[string]time.Time{}, 0
-		end, err := d.log.EndOffsets(d.t.Context(), "parcels")
+		end, err := d.log.EndOffsets(d.t.Context(), "gym")
 		d.must(err)
 		d.must(d.log.Replay(d.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
 			switch eventType, _ := r.Header("ce_type"); string(eventType) {
-			case "opened":
+			case "visited":
 				opened[string(r.Key)] = r.Time
 			case "reminded":
 				fired++

@@ -36,20 +36,25 @@ func bills() *framework.Entity[bill] {
 	framework.Event(c, "paid", func(s *bill, _ billPaid) { s.Paid = true })
 	framework.Event(c, "expired", func(s *bill, _ billExpired) { s.Expired = true })
 	framework.Event(c, "mailed", func(s *bill, _ billMailed) { s.Mailed = true })
+	mail := framework.NewCall(c, "mail", func(context.Context, string, string) (billMailed, error) { return billMailed{}, nil },
+		func(d *framework.Decider, _ bill, _ string, e billMailed) error { return d.Append(e) })
+	expiry := framework.NewTimer(c, "expiry", func(d *framework.Decider, s bill, e billExpired) error {
+		if s.Paid {
+			return nil
+		}
+		mail.Start(d, "expired")
+		return d.Append(e)
+	})
 	framework.Command(c, "issue", func(d *framework.Decider, _ bill, e billIssued) error {
 		if d.Exists() {
 			return framework.Refuse("exists")
 		}
+		expiry.Start(d, e.Until, billExpired{})
 		return d.Append(e)
 	})
 	framework.Command(c, "panic", func(*framework.Decider, bill, struct{}) error { panic("boom") })
 	framework.Command(c, "fail", func(*framework.Decider, bill, struct{}) error { return context.Canceled })
 	framework.On(c, "transfers", "", nil, func(d *framework.Decider, _ bill, e billPaid) error { return d.Append(e) })
-	framework.Timer(c, "expiry", func(s bill) (time.Time, bool) { return s.Until, !s.Paid && !s.Expired },
-		func(d *framework.Decider, _ bill) error { return d.Append(billExpired{}) })
-	framework.Call(c, "mail", func(s bill) (string, bool) { return "expired", s.Expired && !s.Mailed },
-		func(context.Context, string, string) (billMailed, error) { return billMailed{}, nil },
-		func(d *framework.Decider, _ bill, e billMailed) error { return d.Append(e) })
 	return c
 }
 

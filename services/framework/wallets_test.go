@@ -1,7 +1,6 @@
 package framework_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -123,7 +123,9 @@ func (b *bank) expect(want string, keys ...string) {
 		events, _, err := b.log.Stream("wallets", key).Read(b.t.Context(), client.ReadRequest{})
 		var got []string
 		for i := range events {
-			got = append(got, strings.Trim(string(events[i].Data), `{"N:}`))
+			if events[i].Type != outbox.Type {
+				got = append(got, strings.Trim(string(events[i].Data), `{"N:}`))
+			}
 		}
 		if strings.Join(got, " ") != want {
 			b.t.Fatalf("%s has %v (%v), want [%s]", key, got, err, want)
@@ -139,15 +141,13 @@ func (b *bank) rejected(i *jobInstance) (text string) {
 	return text
 }
 
-// slowCheck adds a call for a balance of 1, which a timeout withdraws before it responds.
-func slowCheck(c *framework.Entity[wallet], tune ...func(*framework.Effect)) *framework.Entity[wallet] {
-	framework.Call(c, "check", func(s wallet) (int, bool) { return 7, s.Balance == 1 },
-		func(context.Context, string, int) (int, error) {
-			time.Sleep(3 * time.Second)
-			return 4711, nil
-		},
-		func(d *framework.Decider, _ wallet, n int) error { return d.Append(moved{n}) }, tune...)
-	framework.Timeout(c, "slow", time.Second, func(s wallet) bool { return s.Balance == 1 },
-		func(d *framework.Decider, _ wallet) error { return d.Append(moved{-1}) })
+// walletsWithReturn also have loans, which a timer takes back after a second.
+func (b *bank) walletsWithReturn() *framework.Entity[wallet] {
+	c := b.wallets()
+	due := framework.NewTimer(c, "return", b.move)
+	framework.On(c, "in", "lend", nil, func(d *framework.Decider, s wallet, e moved) error {
+		due.Start(d, d.Now().Add(time.Second), moved{-e.N})
+		return b.move(d, s, e)
+	})
 	return c
 }

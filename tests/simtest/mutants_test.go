@@ -39,12 +39,6 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedHandovers",
 	},
 	{
-		name: "services: a late response is handled", file: "services/framework/condition_response.go",
-		from: "return Refuse(RefusalLate)",
-		to:   "return call.handle(d, row.State, r)",
-		test: "./services/framework/frameworktest TestSimulatedPurses",
-	},
-	{
 		name: "services: the end of a call loses the calls behind it", file: "services/framework/internal/outbox/rows.go",
 		from: "if e.Previous == \"\" && e.Next == \"\" {",
 		to:   "if e.Previous == \"\" {",

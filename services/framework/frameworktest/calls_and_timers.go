@@ -75,15 +75,8 @@ func (w *World) respond(s step) {
 	if !found {
 		return
 	}
-	isWanted := slices.ContainsFunc(w.pending(r.caller, w.coreFor(r.caller, r.stream), r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
-	if isWanted = isWanted || r.caller.version.isStarted(r.effect.Name); isWanted { // The handler also gets those of cancelled calls.
-		w.coverage.reach(r.caller.service, "Call", "", r.effect.Name)
-	} else if !slices.ContainsFunc(r.caller.service.decisions[r.decided], hasEvents) {
-		w.coverage.reach(r.caller.service, "OnLate", "", r.effect.Name)
-	}
-	if w.submit(r.caller, &r.task) && !isWanted && !r.effect.HandlesLate() {
-		w.fail("%s %s has handled the response to a call of %s that it no longer asked for", r.caller.service.name, r.stream, r.effect.Name)
-	}
+	w.coverage.reach(r.caller.service, "Call", "", r.effect.Name)
+	w.submit(r.caller, &r.task)
 }
 
 func (w *World) loseResponse(s step) {

@@ -63,7 +63,6 @@ func (c *Case) At(now time.Time) *Case {
 
 // Given puts events into a stream of the entity, without a decision. Give a read model its events
 // with WhenEvent. Only a decision starts a call or a timer, so use When for those.
-// To FromNowOn, these events are the past.
 func (c *Case) Given(stream string, events ...any) *Case {
 	c.t.Helper()
 	var drafts []client.Event

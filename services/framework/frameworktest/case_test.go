@@ -43,9 +43,18 @@ func orders() *framework.Entity[Order] {
 	framework.Event(c, "reminded", func(*Order, Reminded) {})
 	framework.Event(c, "refund-asked", func(s *Order, e RefundAsked) { s.Refund = e.Cents })
 	framework.Event(c, "refunded", func(s *Order, _ Refunded) { s.Refund = 0 })
+	expiry := framework.NewTimer(c, "expiry", func(d *framework.Decider, s Order, e Expired) error {
+		if s.Paid {
+			return nil
+		}
+		return d.Append(e)
+	})
 	framework.Command(c, "place", func(d *framework.Decider, _ Order, e Placed) error {
 		if d.Exists() {
 			return fmt.Errorf("place: %w", framework.Refuse("exists"))
+		}
+		if !e.Until.IsZero() {
+			expiry.Start(d, e.Until, Expired{})
 		}
 		return d.Append(e)
 	})
@@ -55,8 +64,6 @@ func orders() *framework.Entity[Order] {
 		}
 		return d.Append(Paid{})
 	})
-	framework.Timer(c, "expiry", func(s Order) (time.Time, bool) { return s.Until, !s.Paid && !s.Expired },
-		func(d *framework.Decider, _ Order) error { return d.Append(Expired{}) })
 	return c
 }
 
@@ -101,7 +108,7 @@ func TestFailingHandlersAppendNothing(t *testing.T) {
 }
 
 func TestReactions(t *testing.T) {
-	frameworktest.For(t, orders()).Given("a", Placed{Until: deadline}).Given("b", Placed{Until: deadline}).
+	frameworktest.For(t, orders()).Given("a", Placed{Until: deadline}).When("b", "place", Placed{Until: deadline}).
 		WhenEvent("payments", "", "", Payment{"a"}).Then(Paid{}).
 		WhenEvent("payments", "", "", Payment{}).Then().
 		WhenEvent("payments", "b", "another.type", []byte("not JSON")).Then().
@@ -112,27 +119,15 @@ func TestReactions(t *testing.T) {
 }
 
 func TestTimers(t *testing.T) {
-	c := orders()
-	// This timer stays set after it has fired.
-	framework.Timer(c, "reminder", func(s Order) (time.Time, bool) { return s.Until.Add(-time.Minute), true },
-		func(d *framework.Decider, s Order) error {
-			if !d.Now().Equal(s.Until.Add(-time.Minute)) {
-				return framework.Refuse("wrong time")
-			}
-			return d.Append(Reminded{})
-		})
-	frameworktest.For(t, c).Given("a", Placed{Until: deadline}).
-		WhenTimePasses(59*time.Minute-1).Then().
-		WhenTimePasses(1).Then(Reminded{}).
-		Given("a", Placed{Until: deadline.Add(time.Hour)}).
-		WhenTimePasses(time.Minute).Then().
-		WhenTimePasses(time.Hour).Then(Reminded{}, Expired{}).
+	frameworktest.For(t, orders()).When("a", "place", Placed{Until: deadline}).
+		WhenTimePasses(time.Hour - 1).Then().
+		WhenTimePasses(1).Then(Expired{}).
 		WhenTimePasses(time.Hour).Then()
 }
 
 func TestCalls(t *testing.T) {
 	c, receipts, down := orders(), map[string]string{}, true
-	framework.Call(c, "refund", func(s Order) (int, bool) { return s.Refund, s.Refund > 0 },
+	refund := framework.NewCall(c, "refund",
 		func(_ context.Context, key string, cents int) (string, error) {
 			if down {
 				return "", errors.New("bank is down")
@@ -142,20 +137,16 @@ func TestCalls(t *testing.T) {
 			}
 			return receipts[key], nil
 		},
-		func(d *framework.Decider, s Order, receipt string) error {
-			if s.Expired {
-				return d.Append(Reminded{}) // leaves the request in the state
-			}
-			return d.Append(Refunded{receipt})
-		})
-	test := frameworktest.For(t, c).Given("a", RefundAsked{5}).WhenCalled().ThenFails("bank is down")
+		func(d *framework.Decider, _ Order, _ int, receipt string) error { return d.Append(Refunded{receipt}) })
+	framework.Command(c, "refund", func(d *framework.Decider, _ Order, e RefundAsked) error {
+		refund.Start(d, e.Cents)
+		return d.Append(e)
+	})
+	test := frameworktest.For(t, c).When("a", "refund", RefundAsked{5}).WhenCalled().ThenFails("bank is down")
 	down = false
-	test.Given("a", RefundAsked{6}).WhenCalled().Then(Refunded{"1 for 5"}).
+	test.WhenCalled().Then(Refunded{"1 for 5"}).
 		WhenCalled().Then().
-		Given("a", RefundAsked{5}).WhenCalled().Then(Refunded{"2 for 5"}).
-		Given("a", RefundAsked{7}, RefundAsked{0}).WhenCalled().Then().
-		Given("a", Expired{}, RefundAsked{8}).WhenCalled().Then(Reminded{}).
-		WhenCalled().Then()
+		When("a", "refund", RefundAsked{5}).WhenCalled().Then(Refunded{"2 for 5"})
 }
 
 func TestReadModel(t *testing.T) {
@@ -207,43 +198,4 @@ func TestUnmetExpectationsFail(t *testing.T) {
 			t.Errorf("got %q, want %q", r.message, want)
 		}
 	}
-}
-
-func TestTimerThatIsSetAgain(t *testing.T) {
-	type (
-		Lent     struct{ Until time.Time }
-		Returned struct{}
-	)
-	c := framework.NewEntity[Lent]("loans")
-	framework.Event(c, "lent", func(s *Lent, e Lent) { *s = e })
-	framework.Event(c, "returned", func(s *Lent, _ Returned) { *s = Lent{} })
-	framework.Event(c, "reminded", func(*Lent, Reminded) {})
-	framework.Command(c, "lend", func(d *framework.Decider, _ Lent, e Lent) error { return d.Append(e) })
-	framework.Command(c, "return", func(d *framework.Decider, _ Lent, e Returned) error { return d.Append(e) })
-	framework.Timer(c, "overdue", func(s Lent) (time.Time, bool) { return s.Until, true },
-		func(d *framework.Decider, _ Lent) error { return d.Append(Reminded{}) })
-	lent, extended := Lent{deadline}, Lent{deadline.Add(24 * time.Hour)}
-	frameworktest.For(t, c).Given("book", lent).
-		WhenTimePasses(time.Hour).Then(Reminded{}).
-		When("book", "lend", lent).Then(lent). // The timer stays set, so it does not fire again.
-		WhenTimePasses(time.Minute).Then().
-		When("book", "return", Returned{}).Then(Returned{}).
-		When("book", "lend", lent).Then(lent).
-		WhenTimePasses(time.Minute).Then(Reminded{}).
-		When("book", "lend", extended).Then(extended).
-		When("book", "lend", lent).Then(lent).
-		WhenTimePasses(time.Minute).Then(Reminded{})
-}
-
-// One event sets both timeouts, and later events do not restart them.
-func TestTimeouts(t *testing.T) {
-	c, unpaid := orders(), func(s Order) bool { return !s.Paid }
-	framework.Timeout(c, "late", time.Hour, unpaid, func(d *framework.Decider, _ Order) error { return d.Append(Expired{}) })
-	framework.Timeout(c, "soon", time.Minute, unpaid, func(d *framework.Decider, _ Order) error { return d.Append(Reminded{}) })
-	frameworktest.For(t, c).Given("a", Placed{}).Given("b", Placed{}).
-		WhenTimePasses(time.Minute-1).Then().
-		Given("a", Placed{}).Given("b", Paid{}).
-		WhenTimePasses(1).Then(Reminded{}).
-		WhenTimePasses(59 * time.Minute).Then(Expired{}).
-		WhenTimePasses(time.Hour).Then()
 }

@@ -47,9 +47,7 @@ func declarationsOf(c framework.Component) (all []declaration) {
 	}
 	add("Timer", "", d.TimerNames()...)
 	for _, effect := range d.Effects {
-		if add("Call", "", effect.Name); effect.HandlesLate() {
-			add("OnLate", "", effect.Name)
-		}
+		add("Call", "", effect.Name)
 	}
 	return all
 }

@@ -119,8 +119,3 @@ func (r *run) queuedKeys() map[string]bool {
 	}
 	return keys
 }
-
-// isStarted reports whether a call is one of framework.NewCall.
-func (v *version) isStarted(call string) bool {
-	return v.StoredEffects()[deploy.Call.Effect(call)] != ""
-}

@@ -24,7 +24,7 @@ type System struct {
 	Given []Input
 	// Generate draws one input.
 	Generate func(t *rapid.T) Input
-	// Calls has a stand-in for each framework.NewCall and framework.Call. The simulation makes no real calls.
+	// Calls has a stand-in for each framework.NewCall. The simulation makes no real calls.
 	Calls []Responder
 	// Invariant is checked at the end of a run, when all inputs, calls and timers are done.
 	Invariant func(w *World) error

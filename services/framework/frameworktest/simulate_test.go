@@ -48,16 +48,26 @@ func purses[S purse | newPurse](overdraft int) *framework.Entity[S] {
 	framework.On(c, "bank", "change", nil, change)
 	everyone := []string{"ann", "bob"}
 	framework.OnEach(c, "bank", "all", func(string, changed) []string { return everyone }, change)
+	release := func(d *framework.Decider, s S, e released) error {
+		if !isHeld(s) {
+			return nil
+		}
+		return d.Append(e)
+	}
+	check := framework.NewCall(c, "check", func(context.Context, string, int) (bool, error) { panic("a real call") },
+		func(d *framework.Decider, s S, _ int, _ bool) error { return release(d, s, released{}) })
+	slow := framework.NewTimer(c, "slow", func(d *framework.Decider, s S, e released) error {
+		check.CancelAll(d)
+		return release(d, s, e)
+	})
 	framework.Command(c, "hold", func(d *framework.Decider, s S, e held) error {
 		if isHeld(s) {
 			return nil
 		}
+		check.Start(d, 0)
+		slow.Start(d, d.Now().Add(time.Minute), released{})
 		return d.Append(e)
 	})
-	framework.Call(c, "check", func(s S) (int, bool) { return 0, isHeld(s) },
-		func(context.Context, string, int) (bool, error) { panic("a real call") },
-		func(d *framework.Decider, _ S, _ bool) error { return d.Append(released{}) })
-	framework.Timeout(c, "slow", time.Minute, isHeld, func(d *framework.Decider, _ S) error { return d.Append(released{}) })
 	if _, upgraded := any(c).(*framework.Entity[newPurse]); upgraded {
 		everyone = []string{"bob", "eve"}
 		c.Trust("bank", "bank")
@@ -190,14 +200,17 @@ func TestSimulatedTimePassesPartway(t *testing.T) {
 		story := storyOf(t, func(s *frameworktest.System) {
 			lots := framework.NewEntity[bool]("lots")
 			framework.Event(lots, "switched", func(open *bool, e bool) { *open = e })
-			framework.Command(lots, "open", func(d *framework.Decider, _, _ bool) error { return d.Append(true) })
+			closing := framework.NewTimer(lots, "close", func(d *framework.Decider, _, open bool) error { return d.Append(open) })
+			framework.Command(lots, "open", func(d *framework.Decider, _, _ bool) error {
+				closing.Start(d, d.Now().Add(24*time.Hour), false)
+				return d.Append(true)
+			})
 			framework.Command(lots, "bid", func(d *framework.Decider, _, _ bool) error {
 				if age := d.Now().Sub(frameworktest.Start); age > window[0] && age < window[1] {
 					return errors.New(name)
 				}
 				return nil
 			})
-			framework.Timeout(lots, "close", 24*time.Hour, func(open bool) bool { return open }, func(d *framework.Decider, _ bool) error { return d.Append(false) })
 			*s = frameworktest.System{
 				Components: []framework.Component{lots},
 				Given:      []frameworktest.Input{frameworktest.Command("lots", "a", "open", true)},
@@ -218,7 +231,7 @@ func TestSimulationListsWhatNoRunReached(t *testing.T) {
 		framework.Event(c, "lost", func(*newPurse, bool) {})
 		framework.Command(c, "lose", func(*framework.Decider, newPurse, bool) error { return nil })
 		framework.On(c, "bank", "theft", nil, func(*framework.Decider, newPurse, bool) error { return nil })
-		framework.Timeout(c, "debt", time.Hour, func(p newPurse) bool { return p.Cents < 0 }, nil)
+		framework.NewTimer(c, "debt", func(*framework.Decider, newPurse, bool) error { return nil })
 		framework.Project(sums, "purses", "changed", nil, func(*int, changed) {})
 		framework.Project(sums, "purses", "hold", nil, func(*int, held) {})
 		s.Components, s.Upgrades = []framework.Component{c, sums}, nil

@@ -25,12 +25,6 @@ type Entry struct {
 	Loss       *Loss               `json:"loss,omitempty"`
 	// Settled has all truncations that an operator has confirmed so far.
 	Settled []Truncation `json:"settled,omitempty"`
-	// Limits has those of the timeouts in the instance that started last. Like Journal, they are not part of the
-	// release's description, which would otherwise change with a flag.
-	Limits map[string]time.Duration `json:"limits,omitempty"`
-	// Journal is the id of a fold that has run with a framework which records calls and timers. The release's
-	// description cannot say so, because an unchanged program must keep that of version 0.5.
-	Journal string `json:"journal,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
 	// Basis belongs to Checkpoint or Added. Releases before 0.7 leave it out.
@@ -114,16 +108,12 @@ func (e Entry) key() []byte {
 		return []byte("routes")
 	case e.Length != nil:
 		return []byte("length")
-	case len(e.Limits) > 0:
-		return []byte("limits")
 	case e.Loss != nil:
 		return []byte("loss")
 	case e.Settled != nil:
 		return []byte("settled")
 	case e.Rollout != nil:
 		return []byte("rollout")
-	case e.Journal != "":
-		return []byte("journal/" + e.Journal)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }

@@ -28,14 +28,12 @@ type Log struct {
 	bases       map[Track]*Basis
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
-	limits      map[string]time.Duration
 	loss        Loss
 	settled     []Truncation
 	events      map[string]deploy.Members
 	releases    []deploy.Description
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
 	length      TopicLength      // the newest one
-	journals    map[string]bool  // see Entry.Journal
 }
 
 // NewLog returns an empty log.
@@ -43,7 +41,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		journals: map[string]bool{}, bases: map[Track]*Basis{},
+		bases: map[Track]*Basis{},
 	}
 }
 
@@ -76,15 +74,9 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = entry.Event.Fields
 	}
-	if entry.Journal != "" {
-		l.journals[entry.Journal] = true
-	}
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
-	}
-	if entry.Limits != nil {
-		l.limits = entry.Limits
 	}
 	if entry.Loss != nil {
 		l.loss = *entry.Loss
@@ -123,20 +115,6 @@ func (l *Log) Releases() []deploy.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.releases)
-}
-
-// HasJournal reports whether a fold has ever run with a framework that records calls and timers.
-func (l *Log) HasJournal(fold string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.journals[fold]
-}
-
-// Limits returns the recorded limits of the timeouts.
-func (l *Log) Limits() map[string]time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return maps.Clone(l.limits)
 }
 
 // EarlierEvents returns the members of each event type that version 0.4 has recorded.

@@ -98,10 +98,6 @@ func rollbackLimit(f deploy.Finding) string {
 		return fmt.Sprintf("the previous release does not declare %s %s, so a return would strand any that are pending", item.Kind.Word(), item.Name)
 	case p.Fact == deploy.Unfit:
 		return fmt.Sprintf("the previous release cannot start while a pending %s %s does not fit its Go type", item.Kind.Word(), item.Name)
-	case p.Fact == deploy.Withdrawn:
-		return fmt.Sprintf("the previous release cannot start while %s %s is pending", item.Kind.Word(), item.Name)
-	case p.Effect != "":
-		return "the previous release cannot start once it would make past calls again, such as " + p.Effect
 	case p.Unreadable:
 		return fmt.Sprintf("the previous release cannot start once an event of type %s does not fit its Go type", p.Type)
 	default:

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"slices"
-	"time"
 )
 
 // A Program is a release with all that is known about its past.
@@ -32,10 +31,8 @@ type Component struct {
 	IsEmpty bool
 	// Records has the number of retained records in each topic that the release reads.
 	Records map[string]int64
-	// IgnoresRecords says that the previous release has only run with a framework that derives all keys by folding.
-	IgnoresRecords bool
-	// Limits has those of the release's timeouts, and PastLimits those of the instance that started last, if it has recorded them.
-	Limits, PastLimits map[string]time.Duration
+	// Stored has the conditions for which the state in the instance's directory was folded.
+	Stored []Item
 	// KeptStarts are the reactions that have begun before their StartAt.
 	KeptStarts []Input
 }
@@ -45,9 +42,6 @@ type Component struct {
 func (c Component) IsDeployed() bool {
 	return len(c.Past) > 0 && !c.latest().partial && c.latest().ID() == c.Release.ID()
 }
-
-// HasOneFold reports whether it is certain that all releases of the component have had the same fold.
-func (c Component) HasOneFold() bool { return c.isNew() || c.FoldsAsEver() }
 
 // KeepsState reports whether the instances go on with the state that the previous release has folded.
 func (c Component) KeepsState() bool {
@@ -102,7 +96,6 @@ func Compare(p Program) []Findings {
 			c.compareIdentity(p)
 			if len(c.findings) == 0 { // Otherwise the past is that of another component.
 				c.comparePast()
-				c.compareMovedCalls(p)
 				c.compareMovedOutbox(p)
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
@@ -110,10 +103,7 @@ func Compare(p Program) []Findings {
 				c.reportPastEvents()
 			}
 		}
-		if p.IsPlan && len(c.Past) > 0 && !c.Trimmed {
-			c.compareCode()
-		}
-		c.compareLimits(p.IsPlan)
+		c.compareConditions()
 		for _, writer := range p.Components {
 			c.compareWithWriter(writer)
 		}
@@ -130,8 +120,6 @@ func (c *comparison) comparePast() {
 		return
 	}
 	c.compareEvents()
-	c.compareEffects(Call, "calls in flight would be repeated under new keys")
-	c.compareEffects(Timer, "timers that have fired could fire again")
 	c.compareOutbox()
 	c.compareReads()
 	old, now := c.latest(), c.Release
@@ -140,7 +128,7 @@ func (c *comparison) comparePast() {
 	case !c.Trimmed:
 		c.add(Finding{Verdict: Refold, Text: reason})
 		c.reportRefold()
-	case c.needsOtherVersion() || old.Rows != now.Rows && old.Rows != "":
+	case c.needsOtherVersion() || old.OwnRows() != now.OwnRows() && old.Rows != "":
 		c.reject(reason+", but the state cannot be folded again without the oldest events", "keep the types and the version of the previous release")
 	default:
 		c.note("%s, but the log has lost its oldest events, so each instance keeps its state", reason)
@@ -162,11 +150,9 @@ func (c *comparison) reportRefold() {
 			c.reportMissing(r.Input, r.Event)
 		}
 	}
-	if len(now.Events) == 0 { // The effects of a plain Definition are its own.
+	if len(now.Events) == 0 {
 		return
 	}
-	c.replayEffects(Call)
-	c.replayEffects(Timer)
 	for _, name := range names(now.Events) {
 		c.reportMissing(Input{now.Topic, name}, now.Events[name])
 	}
@@ -208,7 +194,7 @@ func Rollback(p Program) (results []Findings, found bool) {
 		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool {
 			// The release cannot start a call or a timer that it does not declare.
 			isOfOlderRelease := f.If != nil && (f.If.Fact == Pending || f.If.Fact == Unfit) && !has(p.Components[i].Release.Outbox, f.If.Effect)
-			return f.Verdict != Rejected || f.If != nil && f.If.Fact == RepeatsUnmatched || isOfOlderRelease
+			return f.Verdict != Rejected || isOfOlderRelease
 		})
 	}
 	return results, found

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// release describes an entity by words: "call:x" is a call, "-call:x" and "-x" are retired, and any
-// other word is a member of its event.
+// release describes an entity by words: "call:x" is a condition, "-call:x" and "-x"
+// are retired, and any other word is a member of its event.
 func release(words string) Description {
 	d := Description{Name: "a", Topic: "a", Rows: "entity a", Calls: map[string]bool{}}
 	var members Members
@@ -39,10 +39,10 @@ func history(text string) (c Component) {
 	return c
 }
 
-// findingsOf takes it that all releases have stored events, and that a replay finds no repeats.
+// findingsOf takes it that all releases have stored events, and that none is parked and no call is pending.
 func findingsOf(c Component) string {
 	findings := Compare(Program{Components: []Component{c}})[0]
-	findings = slices.DeleteFunc(findings, func(f Finding) bool { return f.If != nil && (f.Verdict == Safe || f.If.Fact > Starts) })
+	findings = slices.DeleteFunc(findings, func(f Finding) bool { return f.If != nil && (f.Verdict == Safe || f.If.Fact != 0) })
 	return fmt.Sprint(findings.Verdict(), findings)
 }
 
@@ -59,10 +59,6 @@ func TestChangesOverSeveralReleases(t *testing.T) {
 		"lines[].x lines[].y, rows[].x rows[].y": "renamed lines to rows",
 		"x at.y at.z, x -at":                     "refold",
 		"x at.y, x -a":                           "lost its member at.y",
-		"call:a, , call:b":                       `c.RenameCall("a", "b")`,
-		"call:a, -call:a, call:b":                "refold",
-		"-call:a, call:a, call:b":                `c.RenameCall("a", "b")`,
-		"call:a, call:b -call:a, call:a":         "refold",
 	} {
 		if got := findingsOf(history(releases)); !strings.Contains(got, want) {
 			t.Errorf("%s: got %s, want %s", releases, got, want)
@@ -76,7 +72,7 @@ func rollbackOf(c Component) (Findings, bool) {
 }
 
 func TestRollback(t *testing.T) {
-	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Safe, "x call:a, x y call:a": Safe} {
+	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Safe} {
 		if findings, found := rollbackOf(history(releases)); !found || findings.Verdict() != want {
 			t.Errorf("%s: got %v, want %s", releases, findings, want)
 		}
@@ -89,8 +85,8 @@ func TestRollback(t *testing.T) {
 // A release that has stored nothing does not block another.
 func TestRejectionsThatNeedEvidence(t *testing.T) {
 	for releases, needsEvidence := range map[string]bool{
-		"x fax, x gift -fax, x fax": true, "x, x a, x b": true, "x, x call:a, x call:b": true, "x, x y, x call:a": true,
-		"x a, x b": false, "x call:a, x call:b": false,
+		"x fax, x gift -fax, x fax": true, "x, x a, x b": true, "x, x y, x -call:a": true,
+		"x a, x b": false,
 	} {
 		for _, isEmpty := range []bool{false, true} {
 			c := history(releases)
@@ -130,7 +126,7 @@ func TestReaderSwapsAMember(t *testing.T) {
 
 func TestWriterGivesUpAMember(t *testing.T) {
 	reader := reading("x tax, x tax")
-	for releases, want := range map[string]Verdict{"x tax, x -tax": Rejected, "x, x tax, x call:a": Rejected, "x, x tax, x": Refold, "x, x y": Refold, "x y tax, x -y tax": Refold} {
+	for releases, want := range map[string]Verdict{"x tax, x -tax": Rejected, "x, x tax, x -call:a": Rejected, "x, x tax, x": Refold, "x, x y": Refold, "x y tax, x -y tax": Refold} {
 		together := Compare(Program{Components: []Component{history(releases), reader}})
 		apart := Compare(Program{Components: []Component{history(releases)}, Outsiders: func() []Component { return []Component{reader} }})
 		if slices.Concat(together...).Confirmed().Verdict() != want || apart[0].Confirmed().Verdict() != want {
@@ -173,7 +169,7 @@ func TestEntityHasLeftTheProgram(t *testing.T) {
 }
 
 func TestOnlyTheReleaseWithAChangeReadsTheTopic(t *testing.T) {
-	for releases, want := range map[string]Verdict{"x, x call:a": Rejected, "x, x, x call:a": Refold} {
+	for releases, want := range map[string]Verdict{"x, x -call:a": Rejected, "x, x, x -call:a": Safe} {
 		for _, name := range []string{"e", "removed"} {
 			c := history(releases)
 			c.Past[0].Events[name] = Event{Members: Members{".x int32"}}
@@ -204,9 +200,9 @@ func TestReadersOfAnUpcastEvent(t *testing.T) {
 }
 
 func TestReleaseWithoutDescription(t *testing.T) {
-	const rows = "call a true int\n\nentity a"
+	const rows = "entity a"
 	recorded := map[string]Members{"e": {".x int"}, "removed long ago": nil}
-	for words, want := range map[string]string{"x call:a": "safe", "x y call:a": "refold", "y call:a": `json:"x"`, "x call:b": "RenameCall"} {
+	for words, want := range map[string]string{"x": "safe", "x y": "refold", "y": `json:"x"`} {
 		c := Component{Release: release(words)}
 		c.Release.Rows = rows
 		c.Past = []Description{Earlier(c.Release, "a", recorded, rows)}

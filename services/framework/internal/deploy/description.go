@@ -23,9 +23,9 @@ type Description struct {
 	// know the layout, as for a plain Definition.
 	Rows   string           `json:"rows,omitempty"`
 	Events map[string]Event `json:"events,omitempty"`
-	// Calls says of each call whether its key is the stream's id.
-	Calls map[string]bool `json:"calls,omitempty"`
-	// Timers says of each timer whether it is a timeout.
+	// Calls and Timers have the conditions of a release up to version 0.7. Only their names still matter, but the
+	// values are a part of the ID.
+	Calls  map[string]bool `json:"calls,omitempty"`
 	Timers map[string]bool `json:"timers,omitempty"`
 	// Reads are an entity's reactions or a read model's projections.
 	Reads []Read `json:"reads,omitempty"`
@@ -33,7 +33,7 @@ type Description struct {
 	Siblings []string `json:"siblings,omitempty"`
 	// Retired are the things of earlier releases that this one gives up on purpose.
 	Retired []Item `json:"retired,omitempty"`
-	// FromNow and Repeats have the effects, such as "call:charge", with FromNowOn and with AllowRepeat.
+	// FromNow and Repeats are options of those conditions, and likewise a part of the ID.
 	FromNow []string `json:"fromNow,omitempty"`
 	Repeats []string `json:"repeats,omitempty"`
 	// Outbox has the effects of NewCall and NewTimer, each with a text that changes with the type of its request or payload.
@@ -91,9 +91,6 @@ type Item struct {
 // ID returns a text that is equal for equal descriptions.
 func (d Description) ID() string { return hash(d.encode()) }
 
-// FoldID returns a text that is equal for releases with the same declarations of the state.
-func (d Description) FoldID() string { return hash(d.Shape()) }
-
 func hash(text string) string {
 	sum := sha256.Sum256([]byte(text))
 	return hex.EncodeToString(sum[:12])
@@ -122,13 +119,6 @@ func (d Description) readsTopic(topic string) bool {
 func (d Description) PassesOver(in Input) bool {
 	_, isRead := d.read(in)
 	return !isRead && d.readsTopic(in.Topic)
-}
-
-func (d Description) effects(kind Kind) map[string]bool {
-	if kind == Call {
-		return d.Calls
-	}
-	return d.Timers
 }
 
 func names[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

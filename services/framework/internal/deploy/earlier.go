@@ -33,9 +33,6 @@ func Earlier(now Description, topic string, events map[string]Members, shape str
 		return d
 	}
 	d.Topic, d.Version, d.Events = topic, now.Version, map[string]Event{}
-	for name := range d.Timers {
-		d.Timers[name] = now.Timers[name]
-	}
 	if len(events) == 0 {
 		return d
 	}

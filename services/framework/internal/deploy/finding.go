@@ -74,36 +74,12 @@ func (list Findings) Confirmed() (confirmed Findings) {
 	return confirmed
 }
 
-// A Fact is what a replay of an entity's events can show about a call or a timer.
+// A Fact is what the records of an entity's own topic can show, beyond their types and members.
 type Fact int
 
 const (
-	// Stored counts the streams whose events record it, or have its outcome.
-	Stored Fact = iota + 1
-	// Starts counts the streams in which it is pending after the replay, although no event records that.
-	Starts
-	// StartsUnknown counts the streams of Starts in which it starts at an event whose writer has recorded nothing.
-	StartsUnknown
-	// StartsOwn counts the streams of Starts in which it starts at an event whose writer had the same declarations and version.
-	StartsOwn
-	// Unmatched counts the outcomes of occurrences that the replay has never asked for.
-	Unmatched
-	// RepeatsUnmatched counts the streams of Starts that have such an outcome.
-	RepeatsUnmatched
-	// Repeats also counts those that have had any earlier call, or whose timer has fired before and is due.
-	Repeats
-	// Withdrawn counts the streams whose last event records it as pending, and in which the replay does not ask for it.
-	Withdrawn
-	// Unclaimed counts the streams with a finished one that the replay has not asked for. It stands for their next one.
-	Unclaimed
-	// LeftOut counts the streams whose state asks for it, and for which FromNowOn has left it out.
-	LeftOut
-	// Overdue counts the streams in which a timer is set after the replay, and is due.
-	Overdue
-	// Differs counts the streams with an event of the previous release after which only one of the two releases asks for it.
-	Differs
-	// Parked counts the events that the replay cannot fold. It has no Effect.
-	Parked
+	// Parked counts the events that the release cannot fold. It has no Effect.
+	Parked Fact = iota + 1
 	// Pending counts the calls or timers that handlers have started, and that have neither ended nor been cancelled.
 	Pending
 	// Unfit counts those of Pending whose request or payload does not fit the release's type.

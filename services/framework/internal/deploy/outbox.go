@@ -14,8 +14,16 @@ func ParseEffect(effect string) Item {
 	return Item{Kind: Timer, Name: strings.TrimPrefix(effect, Timer.Effect(""))}
 }
 
+// Effect returns the name under which the log records a call or a timer, such as "call:charge".
+func (k Kind) Effect(name string) string {
+	if k == Call {
+		return "call:" + name
+	}
+	return "timer:" + name
+}
+
 // Word returns the kind as a word of a message.
-func (k Kind) Word() string { return k.word() }
+func (k Kind) Word() string { return strings.ToLower(string(k)) }
 
 // HasHadOutbox reports whether any release of the component could start calls or timers from its handlers.
 func (c Component) HasHadOutbox() bool {
@@ -24,10 +32,9 @@ func (c Component) HasHadOutbox() bool {
 
 // Undeclared returns the names in the Outbox of other releases that this one lacks, unless they were retired since.
 func (c Component) Undeclared() (items []Item) {
-	for i, old := range c.Past {
+	for _, old := range c.Past {
 		for _, effect := range names(old.Outbox) {
-			item := ParseEffect(effect)
-			if !has(c.Release.Outbox, effect) && !slices.Contains(items, item) && !slices.Contains(c.retiredAfter(i), item) {
+			if item := ParseEffect(effect); !has(c.Release.Outbox, effect) && !slices.Contains(items, item) && !c.hasRetired(item) {
 				items = append(items, item)
 			}
 		}
@@ -35,17 +42,33 @@ func (c Component) Undeclared() (items []Item) {
 	return items
 }
 
+// hasRetired reports whether a call or a timer was retired after the last release that declared it. If that release
+// had the line too, the line is about a condition of the same name, and has only been left in the code.
+func (c Component) hasRetired(item Item) bool {
+	for i, old := range slices.Backward(c.Past) {
+		if has(old.Outbox, item.Kind.Effect(item.Name)) {
+			return slices.Contains(c.retiredAfter(i), item) && !slices.Contains(old.Retired, item)
+		}
+	}
+	return false
+}
+
 // compareOutbox rejects a release that could not finish what the handlers of other releases have started.
 func (c *comparison) compareOutbox() {
 	now, latest := c.Release, c.latest()
 	for _, item := range c.Undeclared() {
+		remedy := fmt.Sprintf("declare it until they have ended, add c.Rename%s(%q, NAME) if it has a new name, or give them up with c.Retire%[1]s(%[2]q)", item.Kind, item.Name)
+		if slices.Contains(now.Retired, item) {
+			remedy = fmt.Sprintf("declare it until they have ended; c.Retire%s(%q) has retired a condition, so to give them up, first deploy a release without that line", item.Kind, item.Name)
+		}
 		c.rejectIf(&Probe{Effect: item.Kind.Effect(item.Name), Fact: Pending},
-			fmt.Sprintf("%s %s is not declared, so the release would strand the pending ones", item.Kind.Word(), item.Name),
-			fmt.Sprintf("declare it until they have ended, add c.Rename%s(%q, NAME) if it has a new name, or give them up with c.Retire%[1]s(%[2]q)", item.Kind, item.Name))
+			fmt.Sprintf("%s %s is not declared, so the release would strand the pending ones", item.Kind.Word(), item.Name), remedy)
 	}
 	for _, effect := range names(latest.Outbox) {
-		if item := ParseEffect(effect); slices.Contains(now.Retired, item) {
+		if item := ParseEffect(effect); slices.Contains(now.Retired, item) && !has(now.Outbox, effect) {
 			c.noteIf(&Probe{Effect: effect, Fact: Pending}, "%s %s is retired, so the pending ones are given up", item.Kind.Word(), item.Name)
+		} else if slices.Contains(now.Retired, item) && !c.hasKnownCondition(item) {
+			c.reject(fmt.Sprintf("%s %s is retired but still declared", item.Kind.Word(), item.Name), fmt.Sprintf("remove it, or remove c.Retire%s(%q)", item.Kind, item.Name))
 		}
 	}
 	for _, effect := range names(now.Outbox) {
@@ -61,60 +84,6 @@ func (c *comparison) compareOutbox() {
 		if latest.Outbox[effect] != now.Outbox[effect] {
 			c.rejectIf(&Probe{Effect: effect, Fact: Unfit}, "the type of "+subject+" cannot hold the values of pending ones",
 				"keep its members and their types until those have ended, or keep the declaration and give the new type another name")
-		}
-	}
-	c.compareChangeOver(Call)
-	c.compareChangeOver(Timer)
-}
-
-// compareChangeOver rejects a change between a condition and the outbox that lacks a release with both. The two would
-// send the same request under different keys during the rollout, and what is pending would be lost.
-func (c *comparison) compareChangeOver(kind Kind) {
-	now, latest := c.Release, c.latest()
-	isRetired := func(name string) bool { return slices.Contains(now.Retired, Item{Kind: kind, Name: name}) }
-	for _, name := range names(latest.effects(kind)) {
-		if has(now.effects(kind), name) {
-			continue
-		}
-		c.rejectLostMarks(kind, name)
-		if isRetired(name) {
-			continue
-		}
-		if added := now.outboxBeyond(latest, kind); len(added) > 0 {
-			c.rejectIfUsed(kind, name, nil, fmt.Sprintf("%s %s loses its condition and handlers can start %s, so pending ones would be lost, and old instances would repeat new ones", kind.Word(), name, added[0]),
-				fmt.Sprintf("keep the condition, and change over in two deployments under another name; or add c.Retire%s(%q) if they are unrelated", kind, name))
-		} else if len(now.outboxBeyond(Description{}, kind)) > 0 {
-			c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Withdrawn}, fmt.Sprintf("%s %s is gone before the change-over has ended, so pending ones would be lost", kind.Word(), name),
-				fmt.Sprintf("keep it until they have ended, or give them up with c.Retire%s(%q)", kind, name))
-		}
-	}
-	for _, gone := range latest.outboxBeyond(now, kind) {
-		for _, name := range names(now.effects(kind)) {
-			if !has(latest.effects(kind), name) && !isRetired(gone) {
-				c.rejectIf(&Probe{Effect: kind.Effect(name), Fact: Starts}, fmt.Sprintf("%s %s is gone and the condition of %s holds for past events, so finished ones would be repeated", kind.Word(), gone, name),
-					fmt.Sprintf("make the condition false for those events, or add c.Retire%s(%q) if they are unrelated", kind, gone))
-			}
-		}
-	}
-}
-
-// rejectLostMarks rejects a release that deletes a condition together with a member that an event gained while the
-// condition existed. In a change-over, such a member keeps the condition false, and the instances of the previous
-// release depend on it until the rollout has ended.
-func (c *comparison) rejectLostMarks(kind Kind, name string) {
-	now, latest := c.Release, c.latest()
-	if len(latest.outboxBeyond(Description{}, kind)) == 0 || c.isRollback() {
-		return
-	}
-	for _, event := range names(now.Events) {
-		for _, member := range latest.Events[event].Members.without(now.Events[event].Members) {
-			isGained := slices.ContainsFunc(c.Past, func(old Description) bool {
-				return has(old.effects(kind), name) && has(old.Events, event) && !old.Events[event].Members.Has(nameOf(member))
-			})
-			if isGained && !now.Events[event].Custom {
-				c.reject(fmt.Sprintf("event %s loses its member %s together with a condition, so old instances could repeat the calls and timers that new ones start", event, nameOf(member)),
-					"keep setting the member in this release, and remove it in a later one")
-			}
 		}
 	}
 }
@@ -142,7 +111,7 @@ func (c *comparison) compareMovedOutbox(p Program) {
 	}
 }
 
-// allCalls has the names of the calls of both forms as its keys.
+// allCalls has the names of the calls, including those of conditions, as its keys.
 func (d Description) allCalls() map[string]bool {
 	calls := map[string]bool{}
 	for _, name := range slices.Concat(names(d.Calls), d.outboxBeyond(Description{}, Call)) {
@@ -159,4 +128,9 @@ func (d Description) outboxBeyond(other Description, kind Kind) (found []string)
 		}
 	}
 	return found
+}
+
+// sharesTopics reports whether one of two entities reads the other, or both read one topic.
+func (d Description) sharesTopics(other Description) bool {
+	return other.readsTopic(d.Topic) || slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Topic == other.Topic || other.readsTopic(r.Topic) })
 }

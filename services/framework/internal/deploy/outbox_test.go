@@ -49,38 +49,3 @@ func TestRemovedCallDoesNotLimitTheRollback(t *testing.T) {
 		t.Errorf("the findings are %v", results[0])
 	}
 }
-
-// changingOver is history, but each release after the first also has a call that its handlers can start.
-func changingOver(text string) Component {
-	c := history(text)
-	c.Release.Outbox = map[string]string{"call:collect": "{}"}
-	for i := range c.Past[1:] {
-		c.Past[1+i].Outbox = c.Release.Outbox
-	}
-	return c
-}
-
-// An instance that still has the condition would repeat the call for each new event that lacks the member.
-func TestMemberOfAChangeOverOutlivesTheCondition(t *testing.T) {
-	const rejection = "event e loses its member started together with a condition"
-	for releases, want := range map[string]string{
-		"x call:a, x started call:a, x -started":            rejection,
-		"x call:a, x started call:a, x -started -call:a":    rejection,
-		"x call:a, x started call:a, x started":             "refold",
-		"x call:a, x started call:a, x started, x -started": "refold",
-		"x y call:a, x y started call:a, x started -y":      "refold",
-		"x, x, x call:a, x y call:a, x":                     "refold",
-	} {
-		if got := findingsOf(changingOver(releases)); !strings.Contains(got, want) {
-			t.Errorf("%s: got %s, want %s", releases, got, want)
-		}
-	}
-}
-
-func TestEndOfAChangeOverGivesUpOnlyRetiredCalls(t *testing.T) {
-	for last, want := range map[string]bool{"x": false, "x -call:a": true} {
-		if got := findingsOf(changingOver("x call:a, x call:a, " + last)); strings.Contains(got, "given up") != want {
-			t.Errorf("%s: got %s", last, got)
-		}
-	}
-}

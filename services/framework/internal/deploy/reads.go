@@ -79,7 +79,7 @@ func (c *comparison) reportPastEvents() {
 		if c.Release.Topic != "" && (isNew || goesBack) {
 			c.noteIf(&Probe{Input: r.Input, Skipped: true}, "unless this release or a later one has c.StartAt(%q, %q, time.Time{}), that reaction skips stored inputs", r.Topic, r.Type)
 		}
-		if (goesBack || !c.hasRead(r.Topic)) && len(c.Release.Calls) > 0 && c.Records[r.Topic] > 0 {
+		if (goesBack || !c.hasRead(r.Topic)) && len(c.Release.allCalls()) > 0 && c.Records[r.Topic] > 0 {
 			c.note("up to %d past inputs in topic %s may cause calls", c.Records[r.Topic], r.Topic)
 		}
 	}

@@ -37,7 +37,7 @@ func (d Description) refoldReason(old Description) string {
 		case old.Version != d.Version:
 			return "the state has another version"
 		case !maps.Equal(old.Calls, d.Calls) || !maps.Equal(old.Timers, d.Timers):
-			return "the calls or timers have changed"
+			return "the conditions are gone"
 		case old.Rows != d.Rows:
 			return "the declarations of the state have changed"
 		}

@@ -17,14 +17,23 @@ const (
 	Source = "/stela"
 )
 
-// IsRecord reports whether a record has changes. The start record of a condition's call has the same type, but no cause.
-func IsRecord(r *client.Record) bool {
+// IsInternal reports whether a record is the framework's own, and so no event to any reader.
+func IsInternal(r *client.Record) bool {
 	if eventType, _ := r.LastHeader(event.HeaderType); string(eventType) != Type {
 		return false
 	}
 	source, _ := r.LastHeader(event.HeaderSource)
+	return string(source) == Source
+}
+
+// IsRecord reports whether a record has changes. Versions 0.6 and 0.7 have also stored internal records without
+// changes, for the calls of conditions. Those have no cause.
+func IsRecord(r *client.Record) bool {
+	if !IsInternal(r) {
+		return false
+	}
 	cause, _ := r.LastHeader(event.HeaderCausation)
-	return string(source) == Source && len(cause) > 0
+	return len(cause) > 0
 }
 
 // An Op is what a change does.

@@ -195,3 +195,13 @@ func byStream[V any](rows iter.Seq2[[]string, V]) iter.Seq2[string, V] {
 		}
 	}
 }
+
+// DeleteCondition deletes the rows that a version up to 0.7 has derived from a condition. They may hold requests,
+// which no erasure would remove.
+func DeleteCondition(tx *state.Tx, name string) {
+	queues.DeleteAll(tx, name)
+	alarms.DeleteAll(tx, name)
+}
+
+// IsIndex reports whether a table is one of this package whose keys end with the stream.
+func IsIndex(table string) bool { return table == queues.Name() || table == alarms.Name() }

@@ -17,7 +17,6 @@ type Component struct {
 	Release         deploy.Description
 	CheckpointTopic string
 	FoldedTopics    []string
-	Limits          map[string]time.Duration // of the timeouts
 	// Writer is the service that the events of the component's own topic name as their source.
 	Writer string
 	// IsExternal says that the rows are in PostgreSQL, which the survey does not read.
@@ -31,8 +30,8 @@ type Component struct {
 	Decoder func(topic string) func(client.Record) (Event, bool)
 	// Fits reports whether the release can read a request or a payload of an effect in its outbox.
 	Fits func(effect string, data []byte) bool
-	// Replay folds one partition of the component's own topic, and adds the facts that it finds to the probes.
-	Replay func(Partition, []*deploy.Probe) error
+	// Replay folds one partition of the component's own topic, and passes each event that is parked to a function.
+	Replay func(Partition, func(*state.Parked)) error
 }
 
 // An Event is a record as a release reads it.
@@ -46,9 +45,7 @@ type Event struct {
 type Partition struct {
 	// Database is empty, and is removed after the replay.
 	Database *state.Database
-	// Own is the release whose records the replay takes for its own: the previous one if the state is kept.
-	Own     deploy.Description
-	Dropped []state.RecordPosition
+	Dropped  []state.RecordPosition
 	// Read passes the records to a function, in their order.
 	Read func(visit func(*client.Record) error) error
 }

@@ -35,8 +35,7 @@ type inspection struct {
 	*Survey
 	component   *Component
 	checkpoints *checkpoints.Log
-	partitions  int32              // of its own topic
-	own         deploy.Description // see Partition.Own
+	partitions  int32 // of its own topic
 }
 
 // confirm returns the findings that the stored events do not refute, with their evidence. It reads each topic once.

@@ -11,10 +11,10 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// MaxReplayInMemory is the length of a partition from which its replay gets a database on disk.
-const MaxReplayInMemory = 4096
+// maxReplayInMemory is the length of a partition from which its replay gets a database on disk.
+const maxReplayInMemory = 4096
 
-// replay adds the facts of one partition to the probes. read passes its records to a function.
+// replay counts the events of one partition that the release would park. read passes its records to a function.
 func (n *inspection) replay(partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
 	database, remove, err := n.openScratch(partition.end.Events())
 	if err != nil {
@@ -22,12 +22,16 @@ func (n *inspection) replay(partition topicRange, read func(func(*client.Record)
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	dropped := n.checkpoints.DroppedEvents(func(string) string { return partition.id })
-	return n.component.Replay(Partition{Database: database, Own: n.own, Dropped: dropped, Read: read}, probes)
+	return n.component.Replay(Partition{Database: database, Dropped: dropped, Read: read}, func(parked *state.Parked) {
+		for _, p := range probes {
+			p.Add(1, string(parked.Record().Key))
+		}
+	})
 }
 
 // openScratch returns an empty database for a number of records, and the function that removes it.
 func (s *Survey) openScratch(records int64) (_ *state.Database, remove func() error, err error) {
-	if records < MaxReplayInMemory {
+	if records < maxReplayInMemory {
 		return state.NewScratch(), func() error { return nil }, nil
 	}
 	config := state.Config{FS: s.Data.FS, Dir: filepath.Join(s.Data.Dir, ".check"), Logger: s.Logger}

@@ -75,11 +75,12 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 		return c, err
 	}
 	n.resolveStarts(&c)
-	c.Limits, c.PastLimits = d.Limits, shared.Limits()
 	topic, _ := shared.Length("")
+	shape := s.storedShape(d)
+	c.Stored = deploy.ParseShape(shape).Conditions()
 	if c.Past = shared.Releases(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
-		if shape := s.storedShape(d); shape != "" || end.Events() > 0 || end != nil && d.Release.Topic == "" {
+		if shape != "" || end.Events() > 0 || end != nil && d.Release.Topic == "" {
 			c.Past = append(c.Past, deploy.Earlier(c.Release, topic, shared.EarlierEvents(), shape))
 		}
 		if c.Writer, err = s.writerOf(ctx, d); err != nil {
@@ -91,9 +92,6 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 	if c.IsDeployed() && !s.IsPlan {
 		return c, nil
 	}
-	if n.own = c.Release; c.KeepsState() {
-		n.own = c.Past[len(c.Past)-1]
-	}
 	for _, topic := range d.FoldedTopics {
 		retained, err := s.retained(ctx, topic)
 		if err != nil {
@@ -104,7 +102,6 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
 	}
-	c.IgnoresRecords = len(c.Past) > 0 && !shared.HasJournal(c.Past[len(c.Past)-1].FoldID())
 	c.Records = s.countRecords(ctx, c.Release.Reads)
 	return c, nil
 }
