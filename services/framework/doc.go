@@ -18,13 +18,6 @@
 // Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
 // the state. [Decider.Open], calls and the routes of [Main] decrypt them.
 //
-// # Calls and timers from conditions
-//
-// Existing services may derive calls and timers from their state. New ones should use [NewCall] and [NewTimer].
-// [Call] makes an external call while the state asks for it, and decides on the response. [OnLate] gets a response
-// that the state no longer asks for. [Timer] decides at a time that is a function of the state, and [Timeout] when a
-// state has lasted too long. Events record the keys and outcomes of these calls and timers, and every later fold keeps them.
-//
 // # How a service works
 //
 // A service owns a topic, decides what to append to it when something happens elsewhere, and folds the topic into its
