@@ -60,11 +60,10 @@ type Definition struct {
 	// the streams of the inputs has the same name, but ends in "-input-routes".
 	CheckpointTopic string
 
-	sources   sources // the topics of On and Project, which need no Decoders
-	trusted   map[string]*trustedTopic
-	isEntity  bool
-	hasTimers bool
-	divided   bool // see Entity.Divide
+	sources  sources // the topics of On and Project, which need no Decoders
+	trusted  map[string]*trustedTopic
+	isEntity bool
+	divided  bool // see Entity.Divide
 	// outbox has the names of NewCall and NewTimer, and outboxTimers only the latter.
 	outbox, outboxTimers []*outboxName
 

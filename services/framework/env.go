@@ -50,6 +50,7 @@ func isRestart(err error) bool { return errors.As(err, new(restart)) }
 type counts struct {
 	folded, appended, decided atomic.Int64 // events folded and appended, inputs decided
 	conflicts, duplicates     atomic.Int64
+	refusedTimers             atomic.Int64
 	replayed                  atomic.Int64 // events of streams that the instance does not hold
 	calls, callsFailed        atomic.Int64
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/placement"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 )
 
 // maxSilence is how long a partition with work may go without a checkpoint before the other
@@ -28,7 +29,7 @@ type groupMember struct {
 	store   *localStore // nil for an External, which has no terms
 	owner   *ownership
 	inputs  *inputLoop
-	timers  *timerLoop
+	timers  *timers.Loop
 	workers []*worker
 	// division is nil unless the entity is divided.
 	division *division
@@ -132,6 +133,13 @@ func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions 
 	g.owner.term.Store(calling)
 	g.touchAll()
 	g.logger.Info("partitions assigned", "service", g.definition.Name, "partitions", assigned)
+	var wait sync.WaitGroup
+	defer wait.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if len(g.core.timers) > 0 { // The loop reports overdue timers, even if the inputs cannot be read.
+		wait.Go(func() { cancel(g.timers.Run(ctx)) })
+	}
 	t, err := g.owner.withCheckpoints(ctx, calling)
 	if err == nil {
 		err = g.store.followDrops()
@@ -141,14 +149,7 @@ func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions 
 	}
 	g.owner.term.Store(t)
 	g.background.start(func() { g.inputs.releaseParked(g.ctx) })
-	var wait sync.WaitGroup
-	defer wait.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	wait.Go(func() { cancel(g.topics.awaitMissing(ctx)) })
-	if g.definition.hasTimers {
-		wait.Go(func() { g.timers.run(ctx) })
-	}
 	return g.owner.restartForCopies(ctx, g.inputs.run(ctx, t))
 }
 
@@ -192,7 +193,7 @@ func (g *groupMember) suspectsOwner() bool {
 	if len(t.owned) == int(t.partitions) {
 		return false
 	}
-	waiting := g.timers.othersTimers.Load() || slices.ContainsFunc(g.workers, func(w *worker) bool { return w.othersCalls.Load() })
+	waiting := g.timers.WaitsForOthers() || slices.ContainsFunc(g.workers, func(w *worker) bool { return w.othersCalls.Load() })
 	for partition := range t.partitions {
 		if !t.owned[partition] {
 			if c, seen := g.shared.logged(t, checkpoints.Track{Partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(t.expectedOf(partition))) {
@@ -212,8 +213,8 @@ func (g *groupMember) touch(records []client.Record) {
 	if isCold := func(r client.Record) bool { return !holder.IsWarm(r.Partition) }; holder != nil && slices.ContainsFunc(records, isCold) {
 		records = slices.DeleteFunc(slices.Clone(records), isCold) // Both scan a partition once it is warm.
 	}
-	if g.definition.hasTimers {
-		g.timers.touch(records)
+	if len(g.core.timers) > 0 {
+		g.timers.Touch(records)
 	}
 	if len(g.workers) == 0 {
 		return
@@ -231,7 +232,7 @@ func (g *groupMember) touch(records []client.Record) {
 // touchAll wakes everything that waits for the state, after a change that may concern any stream.
 func (g *groupMember) touchAll() {
 	g.folder.folded.Advance(nil)
-	g.timers.alarm.advance(time.Time{})
+	g.timers.Rescan()
 	for _, w := range g.workers {
 		w.rescan.Store(true)
 		w.wake.raise()

@@ -146,7 +146,7 @@ func (l *inputLoop) awaitInputs(ctx context.Context) (*term, error) {
 			return t, nil
 		}
 		if time.Since(started) > 2*maxLag {
-			l.notices.reportStall("timers and parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
+			l.notices.reportStall("parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
 		}
 	}
 	return nil, err

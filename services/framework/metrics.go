@@ -26,6 +26,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
 	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "stela_service_failing_timers", "Due timers whose handler failed in its last run.", status.FailingTimers)
+	m.Add("gauge", "stela_service_overdue_timer_seconds", "Time since the earliest timer that has not ended was due.", status.OverdueSeconds)
 	m.Add("gauge", "stela_service_lost_input_streams", "Streams that have decided on inputs which a restore or a recovery has lost.", status.LostInputStreams)
 	m.Add("gauge", "stela_service_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
 	m.Add("gauge", "stela_service_held_partitions", "Partitions of a divided entity on this instance's disk.", status.HeldPartitions)
@@ -42,6 +43,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 		{"stela_service_decided_inputs_total", "Processed inputs.", s.counts.decided.Load()},
 		{"stela_service_conflicts_total", "Appends rejected because the stream had another version.", s.counts.conflicts.Load()},
 		{"stela_service_duplicates_total", "Appends whose events were already in the log.", s.counts.duplicates.Load()},
+		{"stela_service_refused_timers_total", "Timers that ended because their handler returned Refuse.", s.counts.refusedTimers.Load()},
 		{"stela_service_calls_total", "External calls with an outcome.", s.counts.calls.Load()},
 		{"stela_service_calls_failed_total", "External calls without a result.", s.counts.callsFailed.Load()},
 	} {

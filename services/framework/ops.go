@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -80,6 +81,8 @@ type Status struct {
 	OwnedPartitions int    `json:"ownedPartitions"`
 	// FailingTimers is the number of this instance's due timers whose handler failed in its last run.
 	FailingTimers int `json:"failingTimers"`
+	// OverdueSeconds is the time since the earliest of this instance's timers that have not ended was due, or 0.
+	OverdueSeconds float64 `json:"overdueSeconds"`
 	// LostInputStreams is the number of streams that have decided on inputs which a restore or a recovery
 	// has lost. It covers the whole service, and is 0 again after ConfirmRestore.
 	LostInputStreams int `json:"lostInputStreams"`
@@ -133,10 +136,7 @@ func (s *Service) Status(ctx context.Context) Status {
 			status.addDetail("%d calls of %s have no outcome after several attempts, the oldest in stream %q", count, w.effect.Name, oldest)
 		}
 	}
-	if failing := current.member.timers.failing.Load(); failing != nil {
-		status.FailingTimers = failing.count
-		status.addDetail("timer %s fails and is retried; the service's log says why", failing.name)
-	}
+	status.addTimers(current.member.timers, s.config.Now())
 	current.stranded.addTo(&status, s.config.Now())
 	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
 		status.addDetail("%s", *warning)
@@ -159,6 +159,20 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	status.LagEvents = lag + status.PendingCalls
 	return status
+}
+
+func (s *Status) addTimers(loop *timers.Loop, now time.Time) {
+	failing, oldest := loop.Failing(), loop.Oldest()
+	if failing != nil {
+		s.FailingTimers = failing.Count
+		s.addDetail("timer %s fails and is retried; the service's log says why", failing.Name)
+	}
+	if oldest == nil {
+		return
+	}
+	if s.OverdueSeconds = max(0, now.Sub(oldest.Due).Seconds()); failing == nil && s.OverdueSeconds > 2*maxLag.Seconds() {
+		s.addDetail("timer %s has been due for %.0f s in stream %q", oldest.Declared, s.OverdueSeconds, oldest.Stream)
+	}
 }
 
 func (s *Status) addDetail(format string, args ...any) {

@@ -53,7 +53,7 @@ func (o *outboxDeclarations[S]) addTo(d *Definition) {
 		d.Effects = append(d.Effects, o.calls[i].effect)
 	}
 	for _, t := range o.timers {
-		d.hasTimers, d.outboxTimers = true, append(d.outboxTimers, t.outboxName)
+		d.outboxTimers = append(d.outboxTimers, t.outboxName)
 	}
 	d.outbox = o.names
 }
@@ -95,6 +95,7 @@ type outboxDecision struct {
 	changes   outbox.Draft
 	starts    map[*outboxName]int
 	cancelled bool
+	firing    *outbox.Entry // the timer whose handler runs, until that moves it
 }
 
 // beginOutbox prepares the decision on an input.
@@ -132,6 +133,10 @@ func start[T any](d *Decider, n *outboxName, value T, due *time.Time) (key strin
 	if err != nil || !n.isUsableBy(d) {
 		return ""
 	}
+	return n.addStart(d, data, due)
+}
+
+func (n *outboxName) addStart(d *Decider, data json.RawMessage, due *time.Time) (key string) {
 	// A stream decides once on each cause, so no other start gets this key. If a restored log has lost the
 	// decision and the input comes again, the key is the same, and the other side recognizes the call.
 	effect := n.stored()

@@ -2,15 +2,15 @@ package framework
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -30,12 +30,13 @@ type PendingTimer[P any] struct {
 
 // NewTimer declares a timer that handlers start with [Timers.Start]. At its due time, handle decides once with the
 // stream's current state and the payload. Decider.InputTime is the due time. The decision ends the timer, even if it
-// appends nothing or returns Refuse. After any other error the handler runs again, with a growing delay of up
-// to 30 s. For a recurring timer, let the handler start the next one. The decision fails if the next one has
-// the same past due time and the same payload.
+// appends nothing. Refuse ends it too, and raises an alert. After any other error the handler runs again, with a growing
+// delay of up to 30 s. For a recurring timer, let the handler start the next one or move its own. The decision fails if
+// the next one has the same past due time and the same payload.
 //
-// A timer waits until the entity has caught up with the topics of On, and fires late after an outage, so
-// commands must check deadlines with Decider.Now. The personal values of a payload need Decider.Open.
+// Even after an outage, a timer fires after its stream's inputs that were written before it was due, and before later
+// inputs and commands. Those do not wait for a timer whose handler fails, or that waits for a parked input.
+// The personal values of a payload need Decider.Open.
 //
 // A release that no longer declares a pending timer is rejected, unless it has Entity.RetireTimer. That includes
 // a rollback, so declare a timer one release before the first handler starts it.
@@ -58,15 +59,29 @@ func (t *Timers[P]) Start(d *Decider, due time.Time, payload P) (key string) {
 	return start(d, t.name, payload, t.checkDue(d, due))
 }
 
-// Move gives a timer another due time, and reports whether it was pending. A timer whose handler is running is
-// not, so that handler has to start a new one.
+// Move gives a timer another due time, and reports whether it was pending. A timer's handler may move its own timer,
+// whose key is Decider.InputID. That timer then fires again, with the same key and payload.
 func (t *Timers[P]) Move(d *Decider, key string, due time.Time) bool {
-	return t.name.change(d, outbox.Move, key, t.checkDue(d, due))
+	own := d.firing
+	if own == nil || own.Effect != t.name.stored() || key != d.inputID || !t.name.isUsableBy(d) {
+		return t.name.change(d, outbox.Move, t.storedKey(d, key), t.checkDue(d, due))
+	}
+	// A stream decides once on each key, and derives the keys of the handler's calls from it. The next firing
+	// therefore needs another key in the log.
+	d.firing = nil
+	t.name.addStart(d, own.Data, t.checkDue(d, due))
+	d.changes[len(d.changes)-1].Alias = key
+	return true
+}
+
+// storedKey returns the key in the log for one that the program knows.
+func (t *Timers[P]) storedKey(d *Decider, key string) string {
+	return d.changes.Resolve(d.tx, t.name.stored(), d.stream, key)
 }
 
 // Cancel keeps a timer from firing, and reports whether it was pending.
 func (t *Timers[P]) Cancel(d *Decider, key string) bool {
-	return t.name.change(d, outbox.Cancel, key, nil)
+	return t.name.change(d, outbox.Cancel, t.storedKey(d, key), nil)
 }
 
 // CancelAll is Cancel for all of the stream's pending timers of this name.
@@ -76,7 +91,7 @@ func (t *Timers[P]) CancelAll(d *Decider) { t.name.cancelAll(d) }
 // decision, so the handler of a timer does not find its own.
 func (t *Timers[P]) Pending(d *Decider) (timers []PendingTimer[P]) {
 	for _, e := range t.name.pending(d) {
-		timers = append(timers, PendingTimer[P]{e.Key, withFixedOffset(*e.Due), readEntry[P](d, &e)})
+		timers = append(timers, PendingTimer[P]{cmp.Or(e.Alias, e.Key), withFixedOffset(*e.Due), readEntry[P](d, &e)})
 	}
 	return timers
 }
@@ -113,7 +128,7 @@ func (t *outboxTimer[S]) fire(d *Decider, s S, key string) (Decision, error) {
 	if !isPending || e.Due.After(d.now) {
 		return Decision{}, nil
 	}
-	d.inputTime = withFixedOffset(*e.Due)
+	d.firing, d.inputID, d.inputTime = &e, cmp.Or(e.Alias, key), withFixedOffset(*e.Due)
 	return t.end(d, key, func() error {
 		if err := t.handle(d, s, e.Data); err != nil {
 			return err
@@ -136,36 +151,6 @@ func (t *outboxTimer[S]) checkAdvance(d *Decider, fired *outbox.Entry) error {
 		t.name, d.inputTime.Format(time.RFC3339))
 }
 
-// dueInputs yields the inputs of the timers with this name, earliest first.
-func (n *outboxName) dueInputs(tx *state.Tx) iter.Seq[Input] {
-	return func(yield func(Input) bool) {
-		for stream, a := range outbox.Alarms(tx, n.stored()) {
-			in := event.StoredEvent{
-				Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: n.name, Time: a.Due.UTC(),
-				ID: a.Key, Correlation: a.Correlation, TraceParent: a.TraceParent, Data: named{n.name, dueTimer{n.name}},
-			}
-			if !yield(Input{StoredEvent: in}) {
-				return
-			}
-		}
-	}
-}
-
-// touchOutbox advances the alarm to the due times in folded records.
-func (l *timerLoop) touchOutbox(records []client.Record) {
-	for i := range records {
-		if !outbox.IsRecord(&records[i]) {
-			continue
-		}
-		changes, _ := outbox.Decode(records[i].Value) // The fold has parked a record that cannot be decoded.
-		for _, c := range changes {
-			if c.Due != nil {
-				l.alarm.advance(*c.Due)
-			}
-		}
-	}
-}
-
 // A dueTimer is the value of a timer's input, whose id is the key of the timer.
 type dueTimer struct{ name string }
 
@@ -176,31 +161,11 @@ func timerCause(stream, name, key string) state.Cause {
 
 // Timers yields the inputs of the pending timers, earliest first. An input's Time is the due time.
 func (c *Core) Timers(tx *state.Tx) iter.Seq[Input] {
-	all := func(func(Input) bool) {}
-	for _, n := range c.definition.outboxTimers {
-		all = mergeByTime(all, n.dueInputs(tx))
-	}
-	return all
-}
-
-// mergeByTime merges two sequences that are sorted by time.
-func mergeByTime(left, right iter.Seq[Input]) iter.Seq[Input] {
 	return func(yield func(Input) bool) {
-		next, stop := iter.Pull(left)
-		defer stop()
-		l, more := next()
-		for r := range right {
-			for ; more && !l.Time.After(r.Time); l, more = next() {
-				if !yield(l) {
-					return
-				}
-			}
-			if !yield(r) {
+		for t := range timers.All(tx, c.timers) {
+			if !yield(timerInput(&t)) {
 				return
 			}
-		}
-		for more && yield(l) {
-			l, more = next()
 		}
 	}
 }

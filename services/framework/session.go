@@ -24,6 +24,7 @@ const (
 	syncPeriod     = time.Second // a crash of the machine repeats the folds of this time
 	syncRecords    = 1000        // likewise
 	retryBackoff   = 250 * time.Millisecond
+	inputsPoll     = 10 * time.Millisecond // between checks whether the inputs have caught up
 )
 
 // A session runs a service on one open database. It connects its parts and starts them in order. Each
@@ -77,8 +78,11 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	}
 	writer.holds = writer.newHolds(horizon)
 	inputs.held = writer.holds.Len
-	timers := &timerLoop{env: e, owner: owner, inputs: inputs, queues: writer.queues, alarm: alarm{wake: make(wakeup, 1)}}
-	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: timers}
+	loop := timers.NewLoop(timers.Config{
+		Database: core.database, Names: core.timers, Horizon: horizon, Now: e.now, Fire: writer.fire,
+		Owns: func(stream string) bool { return owner.term.Load().owns(stream) },
+	})
+	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: loop}
 	for _, effect := range s.definition.Effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}

@@ -392,6 +392,9 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 			if in.Time.IsZero() {
 				in.Time = w.now().UTC()
 			}
+			if in.isTimer() && verdict.Events > 0 {
+				w.counts.refusedTimers.Add(1)
+			}
 			w.logger.Warn("input rejected", "service", w.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
 			rejected = append(rejected, w.core.rejection(in, verdict.Refusal))
 			if in.record == nil && view.state() != w.core { // This instance would not see the stream's erasure.

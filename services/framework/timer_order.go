@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -44,23 +45,33 @@ func (in *Input) recordTurn(now time.Time) timers.Turn {
 	return turn
 }
 
-// TimerBefore returns the input of the earliest timer that has to fire before a stream decides on an input at a
-// time, if there is one. Decide leaves that order to its caller.
-func (c *Core) TimerBefore(stream string, in Input, now time.Time) (timer Input, found bool, err error) {
-	turn := timers.Turn{At: now}
-	if _, isResponse := in.response(); isResponse || in.Outcome {
-		return Input{}, false, nil
-	} else if in.record != nil {
-		turn = in.recordTurn(now)
-	} else if in.isTimer() {
-		turn = in.turn
+// TimersBefore yields the inputs of the timers that have to fire before a stream decides on an input at a time. Decide
+// leaves that order to its caller, which folds the decision on each timer before it takes the next. A timer that stays
+// pending is not yielded again.
+func (c *Core) TimersBefore(stream string, in Input, now time.Time) iter.Seq2[Input, error] {
+	return func(yield func(Input, error) bool) {
+		turn := timers.Turn{At: now}
+		switch _, isResponse := in.response(); {
+		case isResponse, in.Outcome:
+			return
+		case in.record != nil:
+			turn = in.recordTurn(now)
+		case in.isTimer():
+			turn = in.turn
+		}
+		for {
+			tx := c.database.Begin()
+			order := c.orderOf(tx, stream, now)
+			isBlocked, err := order.Blocks(&turn), tx.Err()
+			if tx.Discard(); err != nil {
+				yield(Input{}, err)
+			}
+			if err != nil || !isBlocked || !yield(timerInput(turn.Behind), nil) {
+				return
+			}
+			turn.Pass(*turn.Behind)
+		}
 	}
-	tx := c.database.Begin()
-	defer tx.Discard()
-	if order := c.orderOf(tx, stream, now); order.Blocks(&turn) {
-		timer, found = timerInput(turn.Behind), true
-	}
-	return timer, found, tx.Err()
 }
 
 func (c *Core) orderOf(tx *state.Tx, stream string, now time.Time) timers.Order {

@@ -186,9 +186,10 @@ func TestOnlyStreamsWithDueTimersWait(t *testing.T) {
 		if problem, ok := errors.AsType[*web.Problem](err); !ok || problem.Status != http.StatusServiceUnavailable || !strings.Contains(problem.Detail, "timer") {
 			t.Errorf("got %v, want 503", err)
 		}
-		//OVERDUE
+		d.awaitStatus(0, func(s Status) bool { return s.OverdueSeconds > 20 })
 		d.must(kafka.EndTransaction(d.t.Context(), kgo.TryCommit))
 		d.expect("a", "early timer late")
+		d.awaitStatus(0, func(s Status) bool { return s.OverdueSeconds == 0 })
 	})
 }
 
@@ -205,10 +206,22 @@ func TestStuckTimersBlockNothing(t *testing.T) {
 			d.write(letter("mail", 0, stream, "input"))
 			d.expect(stream, "timer command input")
 		}
-		//PARKED
 		d.isBroken.Store(false)
 		for _, stream := range diaryStreams() {
 			d.expect(stream, "timer command input broken")
+		}
+	})
+}
+
+func TestRefusedTimersAreCounted(t *testing.T) {
+	withDiary(t, nil, func(d *diary) {
+		d.start(0)
+		d.set("a", "refused", time.Second)
+		d.set("a", "timer", 2*time.Second)
+		d.expect("a", "timer")
+		response, err := d.instances[0].Load().ops.web.Do(d.t.Context(), web.Call{Path: "/metrics"})
+		if d.must(err); !strings.Contains(string(response.Body), `stela_service_refused_timers_total{service="gym"} 1`) {
+			t.Errorf("the metrics are:\n%s", response.Body)
 		}
 	})
 }

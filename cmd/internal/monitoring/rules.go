@@ -170,6 +170,14 @@ func Alerts() []Alert {
 			"{{ $value }} timers of service {{ $labels.service }} fail on {{ $labels.instance }}.", askService,
 		},
 		{
+			"StelaServiceTimersOverdue", "max by (job, service, instance) (stela_service_overdue_timer_seconds) > 60", "5m", false,
+			"A timer of service {{ $labels.service }} on {{ $labels.instance }} has been due for {{ $value | humanizeDuration }}.", askService,
+		},
+		{
+			"StelaServiceTimersRefused", "sum by (job, service) (increase(stela_service_refused_timers_total[1h])) > 0", "1m", false,
+			"A handler of service {{ $labels.service }} has refused a timer, which has ended without starting a next one.", askService,
+		},
+		{
 			// A topic that is retried changes between these states.
 			"StelaLinkStalled", `max by (job, topic) (stela_link_topic_state{state!~"copying|promoted"})`, "5m", true,
 			"The link does not copy topic {{ $labels.topic }}.", askLink,

@@ -112,30 +112,64 @@ func (w *World) nextTimer() (of *duty, next framework.Input, found bool) {
 	return of, next, found
 }
 
-// fireTimer waits for the next timer, while calls and the other services make no progress. As in a
-// real service, the timer runs after its own service's inputs.
+// fireTimer waits for the next timer, while calls and the other services make no progress.
 func (w *World) fireTimer(step) {
 	s, in, found := w.nextTimer()
 	if !found {
 		return
 	}
 	w.waitUntil(in.Time)
-	w.drainOnly(s.service)
-	s.fired[w.firing(s, &in)] = true
-	if !slices.ContainsFunc(w.backlog(), func(c cursor) bool { return c.duty == s }) {
-		if w.isSet(s, &in) {
-			w.coverage.reach(s.service, "Timer", "", in.Type)
-		}
-		w.submit(s.owner, &task{decided{in.Stream, "timer " + in.Type + in.ID}, in, "timer " + in.Type})
+	if !w.fire(s.owner, in) {
+		s.fired[w.firing(s, &in)] = true
 	}
 }
 
+// fire lets an instance decide on a timer, after the inputs and timers that come before it. It reports whether
+// the timer has ended or moved, which it does not while it waits for a parked input.
+func (w *World) fire(i *instance, timer framework.Input) bool {
+	if !w.readBefore(i.service.dutyOf(timer.Stream), timer.Time) {
+		return false
+	}
+	if w.fireBefore(i, timer.Stream, timer); !w.isSet(i, &timer) {
+		return true
+	}
+	w.coverage.reach(i.service, "Timer", "", timer.Type)
+	return w.submit(i, &task{decided{timer.Stream, "timer " + timer.Type + timer.ID}, timer, "timer " + timer.Type})
+}
+
+// fireBefore fires the timers that come before an input, as the instance of a real service does.
+func (w *World) fireBefore(i *instance, stream string, in framework.Input) {
+	for hasFired := true; hasFired; {
+		hasFired = false
+		for timer, err := range w.coreFor(i, stream).TimersBefore(stream, in, w.now) {
+			w.check(err)
+			hasFired = w.fire(i, timer)
+			break // The next one is looked up in a state that has this decision.
+		}
+	}
+}
+
+// readBefore lets a duty decide on the inputs that were written before a time. It reports whether none of them is parked.
+func (w *World) readBefore(d *duty, due time.Time) bool {
+	for moved := true; moved; {
+		moved = false
+		for _, c := range w.backlogOf(d) {
+			if next := d.read.Offset(c.topic, c.number); next < int64(len(w.log[c.partition])) && w.log[c.partition][next].Time.Before(due) {
+				if moved = w.readNext(c); !moved {
+					return false
+				}
+			}
+		}
+	}
+	return true
+}
+
 // isSet reports whether no event has cancelled or moved a timer.
-func (w *World) isSet(s *duty, timer *framework.Input) (set bool) {
-	w.catchUp(s.owner)
-	w.read(s.owner.core, func(tx *state.Tx) {
-		for in := range s.owner.core.Timers(tx) {
-			if set = in.ID == timer.ID && in.Type == timer.Type; set {
+func (w *World) isSet(i *instance, timer *framework.Input) (set bool) {
+	core := w.coreFor(i, timer.Stream)
+	w.read(core, func(tx *state.Tx) {
+		for in := range core.Timers(tx) {
+			if set = in.ID == timer.ID && in.Time.Equal(timer.Time); set {
 				return
 			}
 		}

@@ -55,7 +55,8 @@ func For(t testing.TB, component framework.Component) *Case {
 	return c
 }
 
-// At sets the clock without firing timers, as after an outage.
+// At sets the clock without firing timers, as after an outage. The timers of a stream that are due by then fire with
+// its next command or event, and before it. Then expects their events too.
 func (c *Case) At(now time.Time) *Case {
 	c.now = now
 	return c
@@ -169,7 +170,7 @@ func (c *Case) ThenRefused(reason string) *Case {
 	c.t.Helper()
 	c.must(c.unchecked)
 	for _, r := range c.runs {
-		if len(r.appended) > 0 || !slices.Equal(r.refusals, []string{reason}) {
+		if r.ownEvents > 0 || !slices.Equal(r.refusals, []string{reason}) {
 			c.t.Fatalf("%s: got %s, want the refusal %q", r.mode, r.outcome(), reason)
 		}
 	}
@@ -214,7 +215,7 @@ func (c *Case) step(do func(*run) error) *Case {
 	c.must(c.unchecked)
 	c.steps++
 	for _, r := range c.runs {
-		r.appended, r.refusals, r.returned = nil, nil, ""
+		r.appended, r.refusals, r.ownEvents, r.returned = nil, nil, 0, ""
 		if r.err = do(r); r.err != nil && c.unchecked == nil {
 			c.unchecked = fmt.Errorf("%s: %w", r.mode, r.err)
 		}

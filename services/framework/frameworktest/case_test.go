@@ -115,7 +115,7 @@ func TestReactions(t *testing.T) {
 		WhenEvent("payments", "b", "", []byte("not JSON")).ThenFails("malformed event").
 		WhenEvent("payment", "b", "", Payment{"b"}).ThenFails("does not read topic").
 		At(deadline).WhenEvent("payments", "", "", Payment{"b"}).ThenRefused("late").
-		WhenTimePasses(0).Then(Expired{})
+		ThenState("b", Order{Placed: Placed{Until: deadline}, Expired: true})
 }
 
 func TestTimers(t *testing.T) {

@@ -1,6 +1,7 @@
 package frameworktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 
 // maxFirings ends a step in which timers keep setting each other.
 const maxFirings = 10000
+
+var errEndlessTimers = fmt.Errorf("%d timers fired in one step: let less time pass, or check that they end", maxFirings)
 
 // A mode says what goes wrong in a run.
 type mode string
@@ -39,6 +42,7 @@ type run struct {
 
 	// The outcome of the last step.
 	appended, refusals []string
+	ownEvents          int // of appended, without those of the timers that were due before the input
 	returned           string
 	err                error
 }
@@ -147,9 +151,27 @@ func (r *run) append(stream string, events []client.Event) error {
 // submit decides on an input and appends the events.
 func (r *run) submit(in framework.Input, now time.Time) error {
 	for _, stream := range r.core.Streams(&in) {
+		if err := r.fireBefore(stream, in, now); err != nil {
+			return err
+		}
+		before := len(r.appended)
 		if err := r.submitTo(stream, in, now); err != nil {
 			return err
 		}
+		r.ownEvents += len(r.appended) - before
+	}
+	return nil
+}
+
+// fireBefore fires the timers that come before an input. As in a service, one whose handler fails stays pending,
+// and the input goes ahead.
+func (r *run) fireBefore(stream string, in framework.Input, now time.Time) error {
+	fired := 0
+	for timer, err := range r.core.TimersBefore(stream, in, now) {
+		if fired++; err != nil || fired > maxFirings {
+			return cmp.Or(err, errEndlessTimers)
+		}
+		_ = r.submitTo(stream, timer, now)
 	}
 	return nil
 }
@@ -204,7 +226,7 @@ func (r *run) fireTimers(now, until time.Time) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%d timers fired in one step: let less time pass, or check that they end", maxFirings)
+	return errEndlessTimers
 }
 
 func (r *run) nextTimer(fired map[string]bool) (framework.Input, bool, error) {

@@ -104,6 +104,7 @@ func (w *World) deliver(in sent, at step) {
 	command, err := i.version.component.NewCommand(in.name, in.key, in.id, body)
 	if err == nil {
 		w.coverage.reach(s, "Command", "", in.name)
+		w.fireBefore(i, in.key, framework.Input{StoredEvent: command})
 		w.submit(i, &task{decided{in.key, "command " + in.id}, framework.Input{StoredEvent: command}, in.name + " " + string(body)})
 		return
 	}
@@ -139,11 +140,16 @@ type cursor struct {
 // backlog returns the cursors that have an unread input.
 func (w *World) backlog() (open []cursor) {
 	for _, d := range w.active() {
-		for _, topic := range d.owner.version.Inputs {
-			for number := range int32(partitions) {
-				if p := (partition{topic, number}); d.read.Offset(topic, number) < int64(len(w.log[p])) {
-					open = append(open, cursor{d, p})
-				}
+		open = append(open, w.backlogOf(d)...)
+	}
+	return open
+}
+
+func (w *World) backlogOf(d *duty) (open []cursor) {
+	for _, topic := range d.owner.version.Inputs {
+		for number := range int32(partitions) {
+			if p := (partition{topic, number}); d.read.Offset(topic, number) < int64(len(w.log[p])) {
+				open = append(open, cursor{d, p})
 			}
 		}
 	}
@@ -170,10 +176,11 @@ func (w *World) draftNext(c cursor) (commits []func() bool, ok bool) {
 	if err != nil {
 		return nil, false // The end of the run reports an input that stays parked.
 	}
-	for _, stream := range c.route(r, c.owner.core.Streams(&in)) {
-		if c.dutyOf(stream) != c.duty {
-			continue
-		}
+	streams := slices.DeleteFunc(slices.Clone(c.route(r, c.owner.core.Streams(&in))), func(stream string) bool { return c.dutyOf(stream) != c.duty })
+	for _, stream := range streams {
+		w.fireBefore(c.owner, stream, in)
+	}
+	for _, stream := range streams {
 		commit := w.decide(c.owner, &task{decided{stream, identityOf(r)}, in, describe(r)})
 		if commit == nil {
 			return nil, false
@@ -205,13 +212,11 @@ func (w *World) readOne(s step) {
 }
 
 // drain lets all services decide on their inputs, until there are no more.
-func (w *World) drain() { w.drainOnly(w.services...) }
-
-func (w *World) drainOnly(services ...*service) {
+func (w *World) drain() {
 	for moved := true; moved; {
 		moved = false
 		for _, c := range w.backlog() {
-			moved = slices.Contains(services, c.service) && w.readNext(c) || moved
+			moved = slices.Contains(w.backlogOf(c.duty), c) && w.readNext(c) || moved // A timer may have made its duty read it.
 		}
 	}
 }

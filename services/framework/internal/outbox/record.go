@@ -54,6 +54,8 @@ type Change struct {
 	Key    string          `json:"key"`
 	Due    *time.Time      `json:"due,omitempty"`  // in the Start or Move of a timer
 	Data   json.RawMessage `json:"data,omitempty"` // the request or the payload, in a Start
+	// Alias is the key by which the program knows a timer that its own handler has moved. That is an End and a Start.
+	Alias string `json:"alias,omitempty"`
 }
 
 type record struct {

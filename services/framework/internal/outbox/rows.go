@@ -24,7 +24,8 @@ type Entry struct {
 	Effect string          `json:"effect"`
 	Key    string          `json:"key"`
 	Data   json.RawMessage `json:"data"`
-	Due    *time.Time      `json:"due,omitempty"` // nil for a call
+	Due    *time.Time      `json:"due,omitempty"`   // nil for a call
+	Alias  string          `json:"alias,omitempty"` // see Change
 	// These two are those of the decision that has started it.
 	Correlation string `json:"correlation,omitempty"`
 	TraceParent string `json:"traceParent,omitempty"`
@@ -42,6 +43,8 @@ type Queue struct {
 	Last    string `json:"last"`
 	Length  int    `json:"length"`
 	Started int64  `json:"started"` // the number of the next entry
+	// HasAliases says that some entry has had an Alias.
+	HasAliases bool `json:"hasAliases,omitempty"`
 }
 
 // An Alarm is a timer in the index by due time.
@@ -65,7 +68,7 @@ func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 		switch e, isPending := entries.Get(tx, record.Stream, c.Key); {
 		case c.Op == Start && !isPending:
 			add(tx, record.Stream, &Entry{
-				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Correlation: record.Correlation, TraceParent: record.TraceParent,
+				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Alias: c.Alias, Correlation: record.Correlation, TraceParent: record.TraceParent,
 			})
 		case c.Op == Start || !isPending:
 		case c.Op == Move:
@@ -87,7 +90,8 @@ func add(tx *state.Tx, stream string, e *Entry) {
 	}
 	e.Previous, e.Number = q.Last, q.Started
 	e.put(tx, stream)
-	queues.Put(tx, Queue{First: q.First, Last: e.Key, Length: q.Length + 1, Started: q.Started + 1}, e.Effect, stream)
+	q.Last, q.Length, q.Started, q.HasAliases = e.Key, q.Length+1, q.Started+1, q.HasAliases || e.Alias != ""
+	queues.Put(tx, q, e.Effect, stream)
 }
 
 func remove(tx *state.Tx, stream string, e *Entry) {

@@ -2,7 +2,6 @@ package timers
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -105,7 +104,7 @@ func (h *Holds[T]) Fired(t Timer, hasEnded bool) {
 	}
 	if s.isOver = true; !hasEnded {
 		for _, task := range s.tasks {
-			task.Turn().tried = append(slices.Clip(task.Turn().tried), t)
+			task.Turn().Pass(t)
 		}
 	}
 }

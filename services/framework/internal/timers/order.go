@@ -23,6 +23,9 @@ type Turn struct {
 	tried []Timer // timers that had their turn and have stayed pending
 }
 
+// Pass says that a timer has had its turn, so the input does not wait for it again.
+func (t *Turn) Pass(timer Timer) { t.tried = append(slices.Clip(t.tried), timer) }
+
 // An Order compares the inputs of one stream with its timers, within one transaction.
 type Order struct {
 	Tx     *state.Tx
