@@ -19,6 +19,8 @@
 //	ce_causationorigin
 //	                  "command", or a hash of the cause's topic and key: tells apart causes with
 //	                  the same id; missing in outcomes of calls and in events of older releases
+//	ce_causationdigest
+//	                  a hash of the cause's type and data, on the first record of a decision
 //	ce_traceparent    W3C trace context, passed on
 //	content-type      application/json
 //

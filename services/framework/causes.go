@@ -30,7 +30,7 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 		}
 	}
 	if slices.Contains(c.definition.Inputs, in.Topic) {
-		cause.Origin = recordOrigin(&in.StoredEvent)
+		cause.Origin = in.fingerprint().origin
 	}
 	return cause, true
 }
@@ -38,6 +38,9 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 // recordOrigin returns the origin of a record of an input topic, whose id is unique only within its stream. The
 // hash keeps long and binary keys out of the event's attributes.
 func recordOrigin(in *event.StoredEvent) string {
+	if r, ok := in.Data.(routed); ok && r.origin != "" {
+		return r.origin
+	}
 	origin := []byte(in.Topic + "/" + in.Stream)
 	if in.ID == event.ExternalID(in.Topic, in.Partition, in.Offset) {
 		// A recreated topic has other records at the same positions.
@@ -47,15 +50,15 @@ func recordOrigin(in *event.StoredEvent) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// hasTakenEffect reports whether an input has led to events. A release with or without Trust for its
-// topic has remembered it under another id.
-func (c *Core) hasTakenEffect(tx *state.Tx, cause state.Cause, in *Input) bool {
+// findCause returns the cause under which an input's id has led to events, if it has. A release with or without Trust
+// for its topic has remembered it under another id.
+func (c *Core) findCause(tx *state.Tx, cause state.Cause, in *Input) (state.Cause, bool) {
 	if _, found := tx.Cause(cause); found || in.record == nil || in.Foreign {
-		return found
+		return cause, found
 	}
 	cause.ID = c.otherID(in)
 	_, found := tx.Cause(cause)
-	return found
+	return cause, found
 }
 
 // otherID returns the id that a record gets if Trust for its topic is added or removed.
@@ -84,7 +87,11 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	if string(origin) == commandOrigin {
 		c.rememberResult(tx, r, e)
 	}
-	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
+	cause := state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}
+	tx.PutCause(cause, e.Time)
+	if digest, found := r.LastHeader("ce_" + digestAttribute); found {
+		tx.SetCauseDigest(cause, string(digest))
+	}
 }
 
 // advanceCauses records that a partition's causes are complete up to its new checkpoint, if they
@@ -107,14 +114,12 @@ func (c *Core) completeCauses(tx *state.Tx, offsets client.Offsets) {
 // isOwnAppend reports whether the folded events of a draft are the draft's own. The log takes an
 // append for a repetition by its ids alone, so they may also be those of another instance that
 // decided at another time, or on another input with the same id.
-func (c *Core) isOwnAppend(draft *Draft, inputs []*Input) (bool, error) {
+func (c *Core) isOwnAppend(draft *Draft) (bool, error) {
 	tx := c.database.Begin()
 	defer tx.Discard()
-	for i, verdict := range draft.Verdicts {
-		if cause, remembered := c.causeOf(draft.Stream, inputs[i]); remembered && verdict.Events > 0 {
-			if at, found := tx.Cause(cause); !found || !at.Equal(draft.Events[0].Time) {
-				return false, tx.Err()
-			}
+	for _, cause := range draft.causes {
+		if at, found := tx.Cause(cause); !found || !at.Equal(draft.Events[0].Time) {
+			return false, tx.Err()
 		}
 	}
 	return true, tx.Err()

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"unicode"
@@ -17,6 +18,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/members"
 )
 
 // maxCommandID bounds the id of a command, which its events carry as their correlation id.
@@ -27,6 +29,7 @@ const maxCommandID = 256
 func Command[S, C any](c *Entity[S], name string, handle func(d *Decider, s S, command C) error) {
 	checkName("command", name, c.commands[name] != nil)
 	marking := declare[C](&c.personal)
+	c.bodies[name] = members.Of(reflect.TypeFor[C]())
 	c.commands[name] = func(body []byte) (handler[S], error) {
 		command, err := decodeStrictly[C](body)
 		if err != nil {
@@ -64,8 +67,8 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 	}
 	in := newInput(c.name, name, stream, id)
 	in.Correlation, in.Data = id, named{name, handle}
-	if !c.personal.used { // The start of the value is stored if the log rejects the events.
-		in.Value = body
+	if in.Value = body; c.personal.used || len(body) == 0 {
+		in.Value = c.bodies[name].Hide(body)
 	}
 	return in, nil
 }

@@ -129,6 +129,7 @@ type Draft struct {
 	Asides []state.RejectedInput
 
 	watermarks progress.Watermarks // that hold once the draft stands; its last event has them
+	causes     []state.Cause       // of its events
 }
 
 // A Verdict is one input's part of a Draft.
@@ -139,6 +140,8 @@ type Verdict struct {
 	// Duplicate says that the input has already taken effect, in the log or earlier in the draft, or
 	// that the stream has read past it.
 	Duplicate bool
+	// KeyReused says that a Duplicate is a command with another body than the one that has taken effect.
+	KeyReused bool
 	// Refusal is the reason why the input is rejected, or "".
 	Refusal string
 	// Returned is the JSON that the handler of a command has passed to Decider.Return, or "".
@@ -173,10 +176,11 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 	order := c.orderOf(tx, stream, now)
 	for i := range inputs {
 		in, seed := inputs[i].withRecorded().forStream(stream)
-		cause, remembered := c.causeOf(stream, in)
-		if c.hasPassed(tx, &draft, in) || remembered && version >= 0 && c.hasTakenEffect(tx, cause, in) {
-			draft.Verdicts[i].Duplicate = true
-			if cause.Origin == commandOrigin {
+		known := c.recognize(tx, stream, in)
+		cause, remembered := known.cause, known.remembered
+		if known.isRepeat || known.isReused || c.hasPassed(tx, &draft, in) {
+			draft.Verdicts[i].Duplicate, draft.Verdicts[i].KeyReused = true, known.isReused
+			if cause.Origin == commandOrigin && known.isRepeat {
 				draft.Verdicts[i].Returned, _ = commandResults.Get(tx, stream, in.ID)
 			}
 			continue
@@ -186,7 +190,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 			break
 		}
 		c.pass(&draft, in)
-		decision, err := c.decideOne(ctx, tx, stream, in, now)
+		decision, err := c.decideOne(ctx, tx, stream, in.withOrigin(cause.Origin), now)
 		if err != nil {
 			return Draft{}, err
 		}
@@ -198,11 +202,8 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		if cause.Origin == commandOrigin {
 			draft.Verdicts[i].Returned = decision.returned
 		}
-		if remembered && draft.Verdicts[i].Events > 0 {
-			if tx.HasCauseID(stream, in.ID) { // The events' ids must differ from those of that input.
-				seed = cause.Origin + "\x00" + seed
-			}
-			tx.PutCause(cause, now)
+		if remembered && tx.HasCauseID(stream, in.ID) { // The events' ids must differ from those of that input.
+			seed = cause.Origin + "\x00" + seed
 		}
 		// The record with the changes has the ordinal -1. It comes first, so that the watermarks are on an event
 		// if there is one, where version 0.6 reads them too.
@@ -237,6 +238,10 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
 			draft.Events = append(draft.Events, wire)
+		}
+		if n := draft.Verdicts[i].Events; remembered && n > 0 {
+			known.remember(tx, in, draft.Events[len(draft.Events)-n:])
+			draft.causes = append(draft.causes, cause)
 		}
 	}
 	if err := tx.EncodeRows(); errors.Is(err, state.ErrRow) {

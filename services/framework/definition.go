@@ -161,6 +161,7 @@ type Input struct {
 
 	record    *client.Record // nil for commands, timers and outcomes
 	partition string         // as in a watermark; "" if the input has no position
+	hashes    *fingerprint   // of a record
 	before    time.Time      // the start of its reaction, if an earlier StartAt has added the input later
 	turn      timers.Turn    // among the timers of its stream
 }

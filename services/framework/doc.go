@@ -42,7 +42,8 @@
 // that the topic had at the start.
 //
 // A command is recognized by its stream and id, and an input of a topic also by that topic and its
-// key. Only the ids of inputs that led to events are remembered. The outcomes of a plain Effect are not, so
+// key. A repeat also has the same type and data: another input is new, and another command fails with [ErrKeyReused].
+// Only the ids of inputs that led to events are remembered. The outcomes of a plain Effect are not, so
 // Decide must check the state for them. Each command gets its own [Result]. Before a service rejects an
 // input or does nothing about it, it confirms at the log that its state is current.
 //

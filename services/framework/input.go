@@ -72,7 +72,7 @@ func (c *Core) Input(r *client.Record) (Input, error) {
 func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason string) {
 	var err error
 	in.StoredEvent, err = c.decode(r)
-	if in.record = r; topicID != "" {
+	if in.record, in.hashes = r, new(fingerprint); topicID != "" {
 		in.partition = watermarkPartition(topicID, r.Partition)
 	}
 	if !c.definition.assignStart(&in, r.Time) {
@@ -108,11 +108,23 @@ func (in *Input) forStream(stream string) (_ *Input, seed string) {
 		return in, in.ID
 	}
 	single := *in
-	single.Data = routed{named: r.named, id: r.id, target: stream}
+	single.Data = routed{named: r.named, id: r.id, target: stream, layout: r.layout}
 	if r.targets == nil {
 		return &single, in.ID
 	}
 	return &single, stream + "\x00" + in.ID
+}
+
+// withOrigin returns an input of On with the origin of its cause, from which the keys of its calls and timers derive.
+func (in *Input) withOrigin(origin string) *Input {
+	r, ok := in.Data.(routed)
+	if !ok {
+		return in
+	}
+	marked := *in
+	r.origin = origin
+	marked.Data = r
+	return &marked
 }
 
 // rejection returns the entry for the list of rejected inputs.
@@ -124,6 +136,9 @@ func (c *Core) rejection(in *Input, reason string) state.RejectedInput {
 	if in.Topic == "" {
 		rejected.Partition, rejected.Offset = -1, -1
 		rejected.ID = in.Type + " " + in.ID
+		if _, isBound := in.Data.(named); isBound && c.definition.personal.used { // Its handler may encrypt any member.
+			rejected.Preview = ""
+		}
 	}
 	if r, ok := in.response(); ok && !c.definition.personal.used {
 		text, _ := r.MarshalJSON() // A response need not have JSON.

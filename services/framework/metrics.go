@@ -33,6 +33,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "stela_service_parked_events", "Parked events and the events queued behind them.", status.Parked)
 	m.Add("gauge", "stela_service_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
+	s.addSkippedMetrics(m)
 	for _, counter := range []struct {
 		name, help string
 		value      int64

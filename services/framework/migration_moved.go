@@ -46,7 +46,7 @@ func (c *Core) possibleCauses(in *Input) []state.Cause {
 func (c *Core) effects(tx *state.Tx, in *routedInput) (count int) {
 	cause, _ := c.causeOf("", &in.Input)
 	for _, cause.Stream = range in.route.Streams {
-		if c.hasTakenEffect(tx, cause, &in.Input) {
+		if _, found := c.findCause(tx, cause, &in.Input); found {
 			count++
 		}
 	}

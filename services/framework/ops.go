@@ -116,7 +116,9 @@ func (s *Service) Status(ctx context.Context) Status {
 		}
 		return status
 	}
+	var skipped []state.ForeignCount
 	if err := s.read(func(tx *state.Tx) error {
+		skipped = s.definition.skippedEvents(tx)
 		_, status.Aside = tx.Rejected(0)
 		status.Foreign, status.ForeignDetail = s.definition.describeForeign(tx)
 		status.Cut = tx.Folded().String()
@@ -152,6 +154,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	status.KeptAcrossBuilds = current.keptAcrossBuilds()
 	current.division.addTo(&status)
 	current.losses.addTo(&status)
+	status.addSkipped(skipped)
 	lag, err := current.lag(ctx)
 	if err != nil {
 		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())

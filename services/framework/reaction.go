@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/members"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/internal/routing"
 )
@@ -26,14 +27,17 @@ import (
 // stream is nil, it is the key, or what RouteByMember or RouteTo say. An event keeps the stream that it
 // got first, so the results of a function are stored, at the cost of one more write before the decision.
 //
-// A refusal is recorded as a rejected input. An event that is not JSON of type E, or whose handler
-// fails, is parked. Trust makes these rules stricter for a topic.
+// A refusal is recorded as a rejected input. An event is parked if it is not JSON of type E, if it lacks a member
+// of E, or if its handler fails. A member is optional if its field is a pointer, or has the tag omitempty or
+// omitzero. Trust makes these rules stricter for a topic.
 func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string, e E) string, handle func(d *Decider, s S, e E) error) {
 	if topic == c.topic.Name {
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
-	c.reads = append(c.reads, describeRead[E](topic, eventType))
+	layout, described := members.Of(reflect.TypeFor[E]()), describeRead[E](topic, eventType)
+	described.Layout, described.Pointers = layout, layout.Pointers()
+	c.reads = append(c.reads, described)
 	var rule routing.Rule
 	if stream == nil {
 		rule = c.ruleFor(reaction{Topic: topic, Type: eventType}, reflect.TypeFor[E]())
@@ -44,15 +48,25 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 	read := c.sources[topic][eventType]
 	c.sources[topic][eventType] = func(key string, data []byte) (routed, error) {
 		r, err := read(key, data)
-		if isDecoded := r.declared != nil; isDecoded {
-			r.failure, err = err, nil
+		if isDecoded := r.layout != nil; !isDecoded {
+			return r, err
 		}
-		return r, err
+		r.failure = err
+		if missing, _ := layout.Missing(data); missing != nil {
+			err := fmt.Errorf("the event lacks %s: correct the name in the Go type, give the field the tag `json:\",omitempty\"` to accept a zero, or drop the input", strings.Join(missing, ", "))
+			// A stream that has already decided on the input skips it, so it is best parked in place of the decision.
+			// But a function might choose a wrong stream for good, and a shared stream must not hold up other keys.
+			if r.value = handler[S](func(*Decider, S) error { return err }); stream != nil || rule.Stream != "" || slices.Contains(c.unordered, topic) {
+				r.failure = err
+			}
+		}
+		return r, nil
 	}
 }
 
 // OnEach is like On, for an event that concerns several streams. Each of them decides on it once,
-// independently of the others, so one may refuse it while another appends events.
+// independently of the others, so one may refuse it while another appends events. The streams of a
+// large event may share its slices and maps, so the handler should not change them.
 func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key string, e E) []string, handle func(d *Decider, s S, e E) error) {
 	if streams == nil {
 		mistake("OnEach for type %q needs a function that returns the streams", eventType)
@@ -66,6 +80,9 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 		}
 		e, err := unmarshal[E](eventType, data)
 		r.targets = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams(key, e)))), func(s string) bool { return s == "" })
+		if r.failure == nil && len(r.targets)*len(data) > maxCopiedBytes {
+			r.value = bindShared(func() (E, error) { return unmarshal[E](eventType, data) }, handle)
+		}
 		return r, err
 	}
 }
@@ -88,11 +105,12 @@ func (s sources) skips(r *client.Record) bool {
 // A routed event is an event of another topic with the stream or row that it concerns, "" for none.
 type routed struct {
 	named
-	id       string // the record's own, if the input's is derived from it
-	target   string
-	targets  []string     // of OnEach, in place of target
-	declared reflect.Type // that the data was decoded into
-	failure  error        // of choosing the streams, which matters only if the input has none yet
+	id      string // the record's own, if the input's is derived from it
+	target  string
+	targets []string        // of OnEach, in place of target
+	layout  *members.Layout // of the type that the data was decoded into
+	origin  string          // of its cause, once the stream has recognized it
+	failure error           // of choosing the streams, which matters only if the input has none yet
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -123,14 +141,14 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 	if s[topic] == nil {
 		s[topic] = map[string]func(string, []byte) (routed, error){}
 	}
-	choose := rule.Chooser()
+	choose, layout := rule.Chooser(), members.Of(reflect.TypeFor[E]())
 	s[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
 		e, err := unmarshal[E]("the value", data)
 		if err != nil {
 			return routed{}, err
 		}
-		r = routed{named: named{eventType, bind(e, data)}, declared: reflect.TypeFor[E]()}
+		r = routed{named: named{eventType, bind(e, data)}, layout: layout}
 		if target != nil {
 			r.target = target(key, e)
 		} else {

@@ -271,7 +271,7 @@ func (s *Service) withStore(use func(store) error) error {
 
 // Command decides on an input that does not come from a topic, and returns when the resulting events are in the log and
 // in the state. A command takes effect once per in.ID and stream; without an ID it takes effect each
-// time. A rejection is not an error: see Result.Refusal.
+// time. One with a used ID and another body fails with ErrKeyReused. A rejection is not an error: see Result.Refusal.
 //
 // A command waits up to three seconds for a service that is starting, and up to six for a due timer of its stream. It
 // then fails with ErrNotReady.

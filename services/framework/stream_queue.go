@@ -31,7 +31,7 @@ type Result struct {
 	// Wrote says that this input's events were appended. Appended is their position.
 	Wrote    bool
 	Appended client.AppendResult
-	// Duplicate says that an input with this id had already taken effect, so nothing was appended.
+	// Duplicate says that an input with this id and content had already taken effect, so nothing was appended.
 	Duplicate bool
 	// Refusal is the reason of a Decision to reject the input, or "". Like a decision to do nothing
 	// about a command, it is based on all events that the stream had when the input arrived.
@@ -39,7 +39,8 @@ type Result struct {
 	// Returned is the JSON that the handler of a command has passed to Decider.Return, or "".
 	Returned string
 
-	version int64 // of the stream after this input, for CommandResponse
+	version   int64 // of the stream after this input, for CommandResponse
+	keyReused bool  // submit returns ErrKeyReused in place of such a result
 }
 
 // A task is an input and the callback for its result.
@@ -200,6 +201,9 @@ func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in event
 	})
 	select {
 	case o := <-finished:
+		if o.result.keyReused {
+			return Result{}, ErrKeyReused
+		}
 		return o.result, o.err
 	case <-ctx.Done():
 		return Result{}, context.Cause(ctx)
@@ -213,7 +217,7 @@ func (w *streamWriter) submitInitial(ctx context.Context, commands []event.Store
 		if result.Refusal != "" {
 			w.logger.Warn("start command rejected", "service", w.definition.Name, "type", in.Type, "reason", result.Refusal)
 		}
-		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) { // the next start submits it again
+		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) || errors.Is(err, ErrKeyReused) { // the next start submits it again
 			w.logger.Warn("start command skipped", "service", w.definition.Name, "type", in.Type, "error", err)
 			continue
 		}
@@ -370,7 +374,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	}
 	var appended client.AppendResult
 	if err == nil && len(draft.Events) > 0 {
-		appended, err = w.appendDraft(appendContext(ctx, &draft, tasks), view, &draft, inputs)
+		appended, err = w.appendDraft(appendContext(ctx, &draft, tasks), view, &draft)
 	}
 	if err != nil {
 		return nil, err
@@ -381,7 +385,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	version := int64(draft.Expected)
 	for i, verdict := range draft.Verdicts {
 		version += int64(verdict.Events)
-		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal, Returned: verdict.Returned, version: version}
+		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal, Returned: verdict.Returned, version: version, keyReused: verdict.KeyReused}
 		if n := int64(verdict.Events); n > 0 {
 			appended.LastVersion = appended.FirstVersion + n - 1
 			results[i].Appended = appended
@@ -415,7 +419,7 @@ func (d *Draft) needsConfirmation() bool {
 }
 
 // appendDraft appends the events of a draft and waits until they are folded.
-func (w *streamWriter) appendDraft(ctx context.Context, view streamView, draft *Draft, inputs []*Input) (client.AppendResult, error) {
+func (w *streamWriter) appendDraft(ctx context.Context, view streamView, draft *Draft) (client.AppendResult, error) {
 	appended, err := w.client.Stream(w.definition.Topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
 	var conflict *client.ConflictError
 	switch {
@@ -432,7 +436,7 @@ func (w *streamWriter) appendDraft(ctx context.Context, view streamView, draft *
 		return appended, err
 	}
 	w.counts.duplicates.Add(1)
-	own, err := view.state().isOwnAppend(draft, inputs)
+	own, err := view.state().isOwnAppend(draft)
 	if err == nil && !own {
 		err = errConflict
 	}

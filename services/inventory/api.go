@@ -113,7 +113,7 @@ func submit[E any](s server, r *web.Request, name, key string, body E, rows fram
 	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
 	result, err := s.service.Command(ctx, command)
-	if err == nil {
+	if err == nil || errors.Is(err, framework.ErrKeyReused) { // The caller says what the key was used for.
 		err = s.service.Read(func(tx *state.Tx) error {
 			stored, _ = rows.Read(tx, s.rules.Warehouse, key)
 			return nil

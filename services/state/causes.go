@@ -45,6 +45,19 @@ func (t *Tx) Cause(c Cause) (at time.Time, found bool) {
 	return at, found
 }
 
+// digestKey sorts next to the keys of the cause's id. It has one part more than they can have.
+func (t *Tx) digestKey(c Cause) []byte { return t.key(spaceCause, c.Stream, c.ID, c.Origin, "") }
+
+// SetCauseDigest stores the digest of a cause's content. It has a key of its own, because version 0.7 would take
+// anything that follows the time for a part of the origin.
+func (t *Tx) SetCauseDigest(c Cause, digest string) { t.set(t.digestKey(c), []byte(digest)) }
+
+// CauseDigest returns the digest of a cause's content, or "" if it was stored without one.
+func (t *Tx) CauseDigest(c Cause) string {
+	digest, _ := t.get(t.digestKey(c))
+	return string(digest)
+}
+
 // HasCauseID reports whether the stream has a cause of any origin with this id.
 func (t *Tx) HasCauseID(stream, id string) bool {
 	_, _, found := t.cause(t.idKey(Cause{Stream: stream, ID: id}))
@@ -68,7 +81,10 @@ func (t *Tx) Causes() iter.Seq[Cause] {
 	return func(yield func(Cause) bool) {
 		for key, value := range t.scanSpace(spaceCause) {
 			stream, rest, streamErr := parsePart(key[1:])
-			id, _, err := parsePart(rest)
+			id, rest, err := parsePart(rest)
+			if _, rest, _ = parsePart(rest); len(rest) > 0 { // It is the key of a digest.
+				continue
+			}
 			if streamErr != nil || err != nil || len(value) < 8 {
 				t.fail(fmt.Errorf("read cause %q from state database %s: %w", key, t.database.path, errKey))
 				return

@@ -15,6 +15,7 @@
 //	x topic part. offset   an event that is skipped permanently
 //	c                      the checkpoints at which events were last parked, as text
 //	e stream id [origin]   a cause: the time of its events (Unix nanoseconds, 8 bytes) and its origin
+//	e stream id origin ""  the digest of that cause's content, as text of at least 8 bytes
 //	w stream input         the stream's watermarks in an input partition, as text
 //	j topic part.          the offset below which all causes and watermarks are stored
 //	k topic part.          the same for a release without watermarks, which alone writes it

@@ -48,6 +48,12 @@ func (m *Metrics) Add(kind, name, help string, value any) {
 	m.addSample(kind, name, help, number)
 }
 
+// AddOfPartition adds a gauge with the labels topic and partition.
+func (m *Metrics) AddOfPartition(name, help, topic string, partition int32, value int64) {
+	m.addSample("gauge", name, help, float64(value),
+		&dto.LabelPair{Name: new("topic"), Value: &topic}, &dto.LabelPair{Name: new("partition"), Value: new(fmt.Sprint(partition))})
+}
+
 func (m *Metrics) addSample(kind, name, help string, value float64, labels ...*dto.LabelPair) {
 	sample := &dto.Metric{Label: append([]*dto.LabelPair{{Name: new("service"), Value: new(m.Service)}}, labels...)}
 	typ := dto.MetricType_UNTYPED

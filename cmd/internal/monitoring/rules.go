@@ -158,6 +158,14 @@ func Alerts() []Alert {
 			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
 		},
 		{
+			// A skipped event stays in the log, so the alert lasts for a day after its offset first appears.
+			"StelaServiceEventSkipped", "max by (job, service, topic, partition) (stela_service_foreign_event_offset) unless " +
+				"max by (job, service, topic, partition) (stela_service_foreign_event_offset) <= " +
+				"max by (job, service, topic, partition) (max_over_time(stela_service_foreign_event_offset[1d] offset 1d))", "1m", false,
+			`Service {{ $labels.service }} has skipped the foreign event at offset {{ $value | printf "%.0f" }} of topic {{ $labels.topic }}, partition {{ $labels.partition }}.`,
+			"Have its writer send a command to the service instead.",
+		},
+		{
 			"StelaServiceInputsLost", "max by (job, service) (stela_service_lost_input_streams) > 0", "1m", false,
 			"{{ $value }} streams of service {{ $labels.service }} have decided on inputs that the log has lost.", askService,
 		},

@@ -63,6 +63,8 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaNodeDown", series{"up" + a: "1x10 0x1600 stale", "stela_application_ready" + a: "1x10 stale"}, "27h", "26h"},
 		{"StelaNoController", series{"up" + a: "1x10 0x1600", "stela_application_ready" + a: "1x10 stale", "stela_cluster_brokers" + a: "1x10 stale"}, "9m", "26h"},
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
+		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "_x10 0x10"}, "9m", "13m"},
+		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "7x1500 _x5 3x3 7x50 9x20"}, "25h30m", "26h10m"}, // A refold is no news.
 		{"StelaServiceInputsLost", series{"stela_service_lost_input_streams" + a: "0x10 7x10"}, "9m", "13m"},
 		{"StelaServiceCallsStuck", series{"stela_service_pending_call_seconds" + a: "0+60x20"}, "10m", "13m"},
 		{"StelaServiceTimersFailing", series{"stela_service_failing_timers" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},

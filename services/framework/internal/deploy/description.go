@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/members"
 )
 
 // A Description is what one release of a component declares. Its JSON is stored in the log and in
@@ -68,6 +70,10 @@ type Read struct {
 	Event
 	Writer string     `json:"writer,omitempty"` // from Trust
 	Start  *time.Time `json:"start,omitempty"`  // the stored start, if it has a StartAt
+	// Pointers are the members of a reaction's type that are optional without a tag, which Members does not show.
+	Pointers []string `json:"pointers,omitempty"`
+	// Layout is that of a reaction's type. Only the release that is being checked has one.
+	Layout *members.Layout `json:"-"`
 }
 
 // A Kind is a kind of declaration. It is spelled as in the methods that rename and retire it.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+
+	"github.com/stela-db/stela/services/framework/internal/members"
 )
 
 // A Verdict says what a change means for a deployment. A higher one is more severe.
@@ -97,6 +99,9 @@ type Probe struct {
 	Unreadable bool
 	// An event matches only if it has one of the members in has, and lacks one of those in lacks. Either may be empty.
 	has, lacks Members
+	// With a layout, an event matches only if it lacks that required member.
+	layout   *members.Layout
+	required string
 
 	Effect string
 	Fact   Fact

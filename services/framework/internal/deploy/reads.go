@@ -73,7 +73,12 @@ func (c *comparison) reportPastEvents() {
 		was, wasRead := previous.read(r.Input)
 		isNew := !slices.ContainsFunc(c.Past, func(old Description) bool { _, found := old.read(r.Input); return found })
 		goesBack := r.Start != nil && (isNew || was.Start == nil || r.Start.Before(*was.Start))
-		if !wasRead || goesBack || !was.equal(r.Event) {
+		switch {
+		case c.Release.Topic != "" && goesBack:
+			c.reportRequired(Read{}, r)
+		case c.Release.Topic != "":
+			c.reportRequired(was, r)
+		case !wasRead || !was.equal(r.Event):
 			c.reportMissing(r.Input, r.Event)
 		}
 		if c.Release.Topic != "" && (isNew || goesBack) {

@@ -172,7 +172,7 @@ func (e *eventProbes) match(r *client.Record, applies func(*deploy.Probe) bool) 
 		return value
 	})
 	for _, p := range e.probes {
-		if p.Type == decoded.Type && applies(p) && p.Matches(value, decoded.IsReadable) {
+		if p.Type == decoded.Type && applies(p) && p.Matches(value, decoded.IsReadable) && p.MatchesRequired(decoded.Data) {
 			p.Add(1, decoded.Stream)
 		}
 	}

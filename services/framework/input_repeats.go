@@ -1,0 +1,111 @@
+package framework
+
+import (
+	"bytes"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/web"
+)
+
+// digestAttribute is on the first record of a decision, and has the digest of its input.
+const digestAttribute = "causationdigest"
+
+// ErrKeyReused says that a command has the id of an earlier one, but another body. It has had no effect. A route that
+// returns this error responds with 422.
+var ErrKeyReused error = web.NewProblem(http.StatusUnprocessableEntity,
+	"the Idempotency-Key was used for a command with another body; send a new key for a new command")
+
+// A fingerprint has the hashes of an input. All streams of the input share it, so that a large one is hashed once.
+type fingerprint struct {
+	once   sync.Once // guards the writes of both fields
+	origin string    // of a record
+	digest string    // "" if the id alone identifies the input
+}
+
+// fingerprint returns the hashes of a record or a command.
+func (in *Input) fingerprint() *fingerprint {
+	f := in.hashes
+	if f == nil {
+		f = &fingerprint{}
+	}
+	f.once.Do(func() {
+		data, layout := in.Value, (*members.Layout)(nil)
+		if r, ok := in.Data.(routed); ok && in.record != nil {
+			data, layout = in.record.Value, r.layout
+		}
+		if in.Topic != "" {
+			f.origin = recordOrigin(&in.StoredEvent)
+		}
+		if data == nil && in.record == nil {
+			if _, isBound := in.Data.(named); isBound { // The framework has made it, and it has no body.
+				return
+			}
+			var err error
+			if data, err = marshal(in.Data); err != nil { // It may have personal values in plaintext.
+				return
+			}
+		}
+		if in.ID != event.ExternalID(in.Topic, in.Partition, in.Offset) && !event.IsComparedByGateway(in.Source, in.Type) {
+			f.digest = layout.Digest(in.Type, data)
+		}
+	})
+	return f
+}
+
+// A recognition says whether a stream has had an input before.
+type recognition struct {
+	cause      state.Cause // under which the input is remembered
+	remembered bool        // see causeOf
+	digest     string      // to store with the cause, or ""
+	isRepeat   bool        // the input has led to events
+	isReused   bool        // it is a command whose id has led to events with another body
+}
+
+// recognize compares an input with the causes of a stream.
+//
+// The first input with an id is remembered under that id and its origin, with its digest beside it. Each further one
+// has its digest in its origin. Version 0.7 knows no digests, but it thus keeps the causes apart when it folds them,
+// and still finds the first one for any repeat.
+func (c *Core) recognize(tx *state.Tx, stream string, in *Input) (r recognition) {
+	if r.cause, r.remembered = c.causeOf(stream, in); !r.remembered {
+		return r
+	}
+	if r.cause.Origin == commandOrigin || slices.Contains(c.definition.Inputs, in.Topic) {
+		r.digest = in.fingerprint().digest
+	}
+	first, found := c.findCause(tx, r.cause, in)
+	if !found {
+		return r
+	}
+	switch stored := tx.CauseDigest(first); {
+	case stored == "" || r.digest == "" || stored == r.digest:
+		r.isRepeat = true
+	case r.cause.Origin == commandOrigin:
+		r.isRepeat = stored == members.DigestWithoutStrings(in.Type, in.Value)
+		r.isReused = !r.isRepeat
+	default:
+		r.cause.Origin, r.digest = r.cause.Origin+"."+r.digest, ""
+		_, r.isRepeat = c.findCause(tx, r.cause, in)
+	}
+	return r
+}
+
+// remember stores the cause of a decision in a draft's transaction, and adds its digest to the first of its records.
+func (r *recognition) remember(tx *state.Tx, in *Input, records []client.Event) {
+	// A handler that encrypts what its command does not mark may have taken that from any string. A hash would
+	// confirm a guess of it after the person was forgotten.
+	encrypts := func(e client.Event) bool { return bytes.Contains(e.Data, []byte(`{"$personal":`)) }
+	if r.cause.Origin == commandOrigin && in.Value != nil && !members.HasHidden(in.Value) && slices.ContainsFunc(records, encrypts) {
+		r.digest = members.DigestWithoutStrings(in.Type, in.Value)
+	}
+	if tx.PutCause(r.cause, records[0].Time); r.digest != "" {
+		tx.SetCauseDigest(r.cause, r.digest)
+		records[0].Extensions = append(records[0].Extensions, client.Attribute{Name: digestAttribute, Value: r.digest})
+	}
+}
