@@ -25,7 +25,7 @@ const headerOverhead = 48
 var recordMembers = []string{
 	"partition", "offset", "time", "key", "value", "headers", "keyBase64", "valueBase64", "timestamp", "topic",
 	"transaction", "version", "effect", "clippedFrom", "receipt", "deliveries", "alone", "spare", "keyDecoded", "valueDecoded",
-	"tstype", "broker",
+	"tstype", "broker", "revision",
 }
 
 // kcatNames translates the members that 'kcat -J' names differently.

@@ -30,6 +30,21 @@ func (p *Partition) Erased(ctx context.Context) (erased layout.Erased, err error
 	return erased, err
 }
 
+// Redactions returns a number that grows whenever an erasure has redacted records of a topic on this node.
+func (b *Broker) Redactions(topic *meta.Topic) (sum uint64, _ error) {
+	if !topic.Options.EventStore && !topic.Options.TakesDeadLetters {
+		return 0, nil
+	}
+	for _, info := range topic.Partitions {
+		order, err := layout.ReadPurgeOrder(b.config.Index, info.Shard, info.Partition)
+		if err != nil {
+			return 0, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+		sum += uint64(order.Index)
+	}
+	return sum, nil
+}
+
 // FormerErasures returns the erasures in a partition of a deleted topic. The partition must have had records.
 func (b *Broker) FormerErasures(partition record.Partition) (layout.Erased, error) {
 	if !b.View().IsDeleted(partition) {

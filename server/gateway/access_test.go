@@ -226,6 +226,8 @@ var routeAccesses = map[string]routeAccess{
 	"PATCH /v1/topics/{topic}":  {target: "/v1/topics/old", body: `{"configs":{"retention.ms":1}}`, topic: "old", operation: kadm.OpAlterConfigs},
 	"DELETE /v1/topics/{topic}": {target: "/v1/topics/old", topic: "old", operation: kadm.OpDelete, status: 204},
 
+	"GET /v1/topics/{topic}/losses": {target: "/v1/topics/public/losses?config=retention.ms", topic: "public", operation: kadm.OpAlterConfigs},
+
 	"GET /v1/groups":                 {loggedIn: true},
 	"GET /v1/groups/{group}":         {target: "/v1/groups/g", group: "g", operation: kadm.OpDescribe},
 	"DELETE /v1/groups/{group}":      {target: "/v1/groups/g", group: "g", operation: kadm.OpDelete, status: 204},

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -39,6 +40,37 @@ func TestTopicAdministration(t *testing.T) {
 		n.call(404, "DELETE", topic, "")
 		n.call(404, "GET", topic, "")
 		n.call(400, "DELETE", "/v1/topics/__consumer_offsets", "")
+	})
+}
+
+func TestPreviewOfLosses(t *testing.T) {
+	withNode(t, func(n *node) {
+		const topic = "/v1/topics/clicks"
+		n.call(201, "POST", "/v1/topics", `{"name":"clicks","partitions":1,"configs":{"retention.ms":-1}}`)
+		for _, age := range []time.Duration{30 * 24 * time.Hour, time.Hour, time.Hour, 0} {
+			n.produce(&kgo.Record{Topic: "clicks", Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now().Add(-age)})
+		}
+		for query, want := range map[string]string{
+			"retention.ms&value=604800":              `[{"config":"retention.ms","limit":604800,"records":3}]`,
+			"retention.ms":                           `[{"config":"retention.ms","limit":604800000,"records":1}]`,
+			"retention.ms&value=9223372036854775807": `[]`,
+			"retention.bytes&value=1":                `[{"config":"retention.bytes","limit":1,"records":3}]`,
+			"retention.bytes&value=100000":           `[]`,
+			"cleanup.policy&value=compact":           `[{"config":"cleanup.policy","records":4}]`,
+			"max.message.bytes&value=1000":           `[]`,
+		} {
+			n.says(`{"losses":`+want+`}`, 200, "GET", topic+"/losses?config="+query, "")
+		}
+		for _, query := range []string{"", "config=retention.ms&value=7d", "config=retension.ms&value=1"} {
+			n.call(400, "GET", topic+"/losses?"+query, "")
+		}
+		n.says(`"retention.ms":"-1"`, 200, "GET", topic, "")
+
+		// A retention that has had no effect begins to apply with the policy.
+		n.call(200, "PATCH", topic, `{"configs":{"cleanup.policy":"compact","retention.ms":60000,"min.compaction.lag.ms":9000000000}}`)
+		n.says(`{"losses":[]}`, 200, "GET", topic+"/losses?config=retention.ms&value=1", "")
+		n.says(`"limit":60000,"records":3}`, 200, "GET", topic+"/losses?config=cleanup.policy&value=delete", "")
+		n.says(`{"config":"cleanup.policy","records":3}`, 200, "GET", topic+"/losses?config=min.compaction.lag.ms&value=60000", "")
 	})
 }
 

@@ -2,14 +2,21 @@ package gateway
 
 import (
 	"cmp"
+	"context"
 	"slices"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/internal/patience"
+	"github.com/stela-db/stela/server/subscription"
 )
+
+// maxTrailingMarkers is the largest lag for which a description checks whether it has any record.
+const maxTrailingMarkers = 8
 
 type (
 	groupHead struct {
@@ -24,6 +31,8 @@ type (
 		Topics  []string `json:"topics,omitempty"`
 		Lag     *int64   `json:"lag,omitempty"`
 		Lags    []int64  `json:"lags,omitempty"`
+		Offsets []int64  `json:"offsets,omitempty"`
+		Ages    []int64  `json:"oldestAgesMs,omitempty"`
 	}
 	groupDetails struct {
 		groupHead
@@ -41,6 +50,7 @@ type (
 		spanBody
 		Offset int64  `json:"offset"`
 		Lag    int64  `json:"lag"`
+		Age    int64  `json:"oldestAgeMs"`
 		Member string `json:"member,omitempty"`
 	}
 	spanBody struct {
@@ -60,6 +70,34 @@ func spanOf(s admin.Span) spanBody {
 // describablePartitions leaves out the topics that the client may not describe.
 func (s *Server) describablePartitions(r *httpserver.Request, g *admin.Group) []admin.GroupPartition {
 	return slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool { return !s.allows(r, access.Describe, topicNamed(p.Topic)) })
+}
+
+// oldestAge returns how many milliseconds the oldest record that a group has not committed is old at least. It
+// returns -1 if there is no such record, and 0 if the age is unknown.
+func (s *Server) oldestAge(ctx context.Context, p *admin.GroupPartition) int64 {
+	if p.Lag() == 0 {
+		return -1
+	}
+	partition, err := s.config.Broker.Partition(p.Topic, p.Partition)
+	if err != nil {
+		return 0
+	}
+	offset, age := max(p.Offset, p.First), int64(0)
+	if bound, err := partition.TimeBound(offset); err == nil && bound > 0 {
+		age = max(0, time.Now().UnixMilli()-bound)
+	}
+	// Many consumers never commit past the markers that end transactions, and have nothing left to read.
+	if p.Lag() <= maxTrailingMarkers {
+		found := false
+		err := partition.Scan(patience.None(ctx), offset, p.Next, func(*subscription.Event) bool {
+			found = true
+			return false
+		})
+		if err == nil && !found {
+			return -1
+		}
+	}
+	return age
 }
 
 // groups lists the groups of all nodes. As in Kafka, Describe on the cluster shows every name and
@@ -82,9 +120,11 @@ func (s *Server) groups(r *httpserver.Request) error {
 				summary.Topics = append(summary.Topics, p.Topic)
 				*summary.Lag += p.Lag()
 				summary.Lags = append(summary.Lags, p.Lag())
+				summary.Offsets = append(summary.Offsets, int64(p.Offset))
+				summary.Ages = append(summary.Ages, s.oldestAge(r.Context, &p))
 			}
 			if *summary.Lag == 0 {
-				summary.Lags = nil
+				summary.Lags, summary.Offsets, summary.Ages = nil, nil, nil
 			}
 			summary.Topics = slices.Compact(summary.Topics)
 		} else if !seesAll {
@@ -105,7 +145,7 @@ func (s *Server) describeGroup(r *httpserver.Request) error {
 		body.Members = append(body.Members, memberBody(m))
 	}
 	for _, p := range s.describablePartitions(r, &g) {
-		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), p.Member})
+		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), s.oldestAge(r.Context, &p), p.Member})
 	}
 	return respondValue(r, body)
 }

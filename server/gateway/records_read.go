@@ -3,6 +3,7 @@ package gateway
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -16,6 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/streams"
@@ -71,6 +73,10 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 		read.Limits, read.search.Decoding = limits, limits.Decoding
 		limits.Decoding.Topic = r.Variable("topic")
 		read.Filter = read.search.Filter()
+		revision, err := s.revisionOf(r.Variable("topic"))
+		if err != nil {
+			return scanResult{}, err
+		}
 		page, err := browse.Read(ctx, topic, read.Request)
 		if err != nil {
 			return scanResult{}, err
@@ -85,10 +91,22 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
 			result.body, err = s.recordLines(r.Variable("topic"), page.Records)
 		} else {
-			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next, read.search)
+			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next, revision, read.search)
 		}
 		return result, err
 	})
+}
+
+// revisionOf returns a text that changes whenever records that were read from a topic may have become different.
+// The part before the slash changes with a restore or a new topic, and the rest with an erasure. Callers take it
+// before they read, so that a change during the read shows in the next revision.
+func (s *Server) revisionOf(name string) (string, error) {
+	topic := s.config.Broker.View().TopicByName(name)
+	if topic == nil {
+		return "", fmt.Errorf("topic %q: %w", name, apierr.ErrUnknownTopicOrPartition)
+	}
+	redactions, err := s.config.Broker.Redactions(topic)
+	return fmt.Sprintf("%s/%d", s.mark(hex.EncodeToString(topic.ID[:])), redactions), err
 }
 
 // isLines reports whether a header names JSON Lines, by any of its usual media types.
@@ -270,7 +288,7 @@ func (read *recordsRead) queryAfter(cursor string) string {
 	return values.Encode()
 }
 
-func appendRecordsPage(b []byte, page *browse.Page, start, next string, search browse.Search) []byte {
+func appendRecordsPage(b []byte, page *browse.Page, start, next, revision string, search browse.Search) []byte {
 	b = append(b, `{"records":[`...)
 	for i := range page.Records {
 		if i > 0 {
@@ -279,6 +297,7 @@ func appendRecordsPage(b []byte, page *browse.Page, start, next string, search b
 		b = appendRecord(b, &page.Records[i])
 	}
 	b = appendMember(appendMember(append(b, ']'), "start", start), "next", next)
+	b = appendMember(b, "revision", revision)
 	if page.Undecoded > 0 {
 		b = fmt.Appendf(appendMember(b, "undecoded", search.Decoding.Undecoded), `,"undecodedRecords":%d`, page.Undecoded)
 	}

@@ -62,7 +62,8 @@ func (s *Server) addRoutes() {
 
 	serve("POST", "/v1/topics", "topic_create", permission{also: mayCreateSomeTopic}, s.createTopic) // The name is in the body.
 	serve("GET", topic, "topic_describe", onTopic(access.Describe), s.throttle(access.RequestPercentage, s.describeTopic))
-	serve("PATCH", topic, "topic_alter", permission{also: mayAlterTopic}, s.alterTopic) // What it needs depends on the body.
+	serve("GET", topic+"/losses", "topic_losses", onTopic(access.AlterConfigs), s.throttle(access.RequestPercentage, s.previewLosses)) // and Describe
+	serve("PATCH", topic, "topic_alter", permission{also: mayAlterTopic}, s.alterTopic)                                                // What it needs depends on the body.
 	serve("DELETE", topic, "topic_delete", onTopic(access.Delete), s.deleteTopic)
 	serve("GET", "/v1/groups", "groups", anyUser, s.throttle(access.RequestPercentage, s.groups))
 	serve("GET", group, "group_describe", onGroup(access.Describe), s.throttle(access.RequestPercentage, s.describeGroup))

@@ -36,7 +36,14 @@ func (s *Server) story(r *httpserver.Request) error {
 		return cursorProblem(err)
 	}
 	return s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
-		story := browse.Story{ID: query["id"], Open: s.config.Broker.AppliedRecords}
+		revisions := map[string]string{}
+		story := browse.Story{ID: query["id"], Open: func(name string) (browse.Topic, error) {
+			topic, err := s.config.Broker.AppliedRecords(name)
+			if err == nil && revisions[name] == "" {
+				revisions[name], err = s.revisionOf(name)
+			}
+			return topic, err
+		}}
 		for topic := range s.config.Broker.View().Topics() {
 			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
 				story.Topics = append(story.Topics, browse.StoryTopic{Name: topic.Name, EventStore: topic.Options.EventStore})
@@ -46,19 +53,20 @@ func (s *Server) story(r *httpserver.Request) error {
 		if err != nil {
 			return scanResult{}, err
 		}
-		body, err := s.encodeStory(&page, len(story.Topics))
+		body, err := s.encodeStory(&page, len(story.Topics), revisions)
 		return scanResult{body: body, scanned: page.ScannedBytes}, err
 	})
 }
 
-func (s *Server) encodeStory(page *browse.StoryPage, topics int) ([]byte, error) {
+func (s *Server) encodeStory(page *browse.StoryPage, topics int, revisions map[string]string) ([]byte, error) {
 	b := []byte(`{"records":[`)
 	for i := range page.Records {
 		if i > 0 {
 			b = append(b, ',')
 		}
 		b = appendRecord(b, &page.Records[i].Record)
-		b = append(appendMember(b[:len(b)-1], "topic", page.Records[i].Topic), '}')
+		topic := page.Records[i].Topic
+		b = append(appendMember(appendMember(b[:len(b)-1], "topic", topic), "revision", revisions[topic]), '}')
 	}
 	b = fmt.Appendf(b, `],"scanned":%d,"topics":%d,"topicsLeft":%d,"partial":%t`, page.Scanned, topics, page.TopicsLeft, page.Next.Partial)
 	if !page.Next.Done() {

@@ -119,9 +119,22 @@ type PurgeOrder struct {
 
 // Write puts a kinds.RowPurgeOrder into a batch.
 func (o PurgeOrder) Write(batch *index.Batch, shard record.Shard) {
-	key := binary.BigEndian.AppendUint32([]byte{kinds.RowPurgeOrder}, uint32(o.Partition))
 	value := binary.LittleEndian.AppendUint64(nil, uint64(o.Index))
-	batch.Put(shard, key, binary.LittleEndian.AppendUint64(value, uint64(o.Term)))
+	batch.Put(shard, purgeOrderRow(o.Partition), binary.LittleEndian.AppendUint64(value, uint64(o.Term)))
+}
+
+func purgeOrderRow(partition record.Partition) []byte {
+	return binary.BigEndian.AppendUint32([]byte{kinds.RowPurgeOrder}, uint32(partition))
+}
+
+// ReadPurgeOrder returns a partition's latest order, or the zero value if nothing in it was ever redacted.
+func ReadPurgeOrder(db *index.Index, shard record.Shard, partition record.Partition) (PurgeOrder, error) {
+	row := purgeOrderRow(partition)
+	value, ok, err := db.Get(shard, row)
+	if err != nil || !ok {
+		return PurgeOrder{}, err
+	}
+	return ParsePurgeOrder(row, value)
 }
 
 // ParsePurgeOrder decodes a kinds.RowPurgeOrder.

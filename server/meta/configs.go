@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -98,6 +99,20 @@ func (v *View) options(t *Topic) TopicOptions {
 		options.close(configs[KeyCopySource])
 	}
 	return options
+}
+
+// OptionsAfter returns the options that a topic would have after a valid change of its configs, in which
+// nil removes a config.
+func (v *View) OptionsAfter(t *Topic, changes map[string]*string) TopicOptions {
+	changed := *t
+	changed.Configs = map[string]string{}
+	maps.Copy(changed.Configs, t.Configs)
+	for name, value := range changes {
+		if delete(changed.Configs, name); value != nil {
+			changed.Configs[name] = *value
+		}
+	}
+	return v.options(&changed)
 }
 
 // compressionOf returns the codec and the level that the value of compression.type names.
