@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 
 import { eventually } from './cluster.js';
 import { event, setUp } from './setup.js';
@@ -36,7 +37,7 @@ test('a topic is created, configured, extended and deleted, and the audit log ha
   await tab.waitFor(tab.row('retention.ms').getByText('3600000'));
   await tab.press('Edit retention.ms');
   await tab.fill({ Value: '7200000' });
-  await tab.confirm('invoices', 'Save');
+  await tab.press('Save');
   await tab.waitFor(tab.row('retention.ms').getByText('7200000'));
   await tab.press('Edit min.insync.replicas');
   await tab.fill({ Value: '5' });
@@ -198,7 +199,10 @@ test('a group shows its lag, and is reset only as previewed and without members'
   await tab.press('Reset offsets');
   await tab.fill({ 'Reset to': 'shift', Value: '-5' });
   await tab.sees('The group will read 10 records again.');
-  await commit(90);
+  await commit(70);
+  await tab.waitFor(tab.page.getByRole('dialog').getByText('65'));
+  // The offsets move after the last preview, and before the reset arrives.
+  await tab.page.route('**/offsets', (route) => commit(90).then(() => route.continue()), { times: 1 });
   await tab.confirm('workers', 'Reset offsets');
   await tab.sees(/preview the reset again/);
   assert.deepEqual(await offsets(), [90, 90]);
@@ -282,6 +286,19 @@ test('users, ACLs and the answer to "may this user do that?"', async (t) => {
   await tab.fill({ Name: 'shop-cards' });
   await tab.press('Check');
   await tab.sees('No: User:bob may not Read Topic shop-cards.', 'An ACL denies it');
+});
+
+test('the audit log names what was done, not the permission for it', async (t) => {
+  await cluster.addUser('leaver');
+  await cluster.stela(['user', 'delete', 'leaver']);
+  await cluster.stela(['cluster', 'config', 'set', 'schema.registry.enable=true']);
+  await eventually(() => cluster.stela(['schema', 'register', 'people-value', fileURLToPath(new URL('../serializers/schemas/customer.avsc', import.meta.url))]));
+  await cluster.api('POST', '/topics', { name: 'people', configs: { 'eventstore.enable': true } });
+  await cluster.api('POST', '/topics/people/streams/ada', [event('e1', 'moved')]);
+  await cluster.api('DELETE', '/topics/people/streams/ada?before=end&erase=true');
+  const tab = await open(t, admin);
+  await tab.visit('access', { tab: 'audit' });
+  await tab.sees(/Set the password of User leaver/, /Delete User leaver/, /Register a schema in Subject people-value/, /Erase Stream ada in people/);
 });
 
 test('a queue shows its backlog and its problems, gets its dead letters back, and is deleted', async (t) => {

@@ -38,7 +38,7 @@ test('every page and action works without the leader', async (t) => {
   await tab.follow('Configs');
   await tab.press('Edit retention.ms');
   await tab.fill({ Value: '7200000' });
-  await tab.confirm('meanwhile', 'Save');
+  await tab.press('Save');
   await tab.sees('retention.ms is changed.');
   await tab.follow('Partitions');
   await tab.press('Add partitions');
@@ -81,13 +81,43 @@ test('a page whose node is killed points to the others, and carries on after its
   const topics = await open(t, { origin: cluster.url(3) });
   await topics.visit('topics');
   await topics.sees('ledger');
+  const overview = await open(t, { origin: cluster.url(3) });
+  await overview.page.goto('./');
+  await overview.sees('All 3 nodes are ready');
   await cluster.kill(3);
-  await topics.sees('The server is not responding.', 'The same page on other nodes:');
+  await topics.sees('The server is not responding.', 'The same page on other nodes:', 'may be out of date');
+  await overview.sees('may be out of date');
+  assert.doesNotMatch(await overview.text(), /ready/);
   await eventually(() => cluster.api('POST', '/topics/ledger/streams/ada', [event('e2', 'deposited')]));
   await cluster.startNode(3);
   await tab.sees('deposited');
   assert.equal(await tab.page.locator('.record').count(), 2);
   await topics.page.getByRole('alert').waitFor({ state: 'detached' });
+  await overview.sees('All 3 nodes are ready');
+});
+
+test('a page whose node hangs is marked as old, and an error goes with its cause', async (t) => {
+  const tab = await open(t);
+  await tab.visit('topics');
+  await tab.sees('ledger');
+  await tab.page.route('**/v1/topics?*', () => undefined);
+  await tab.sees('The server is slow to respond.', 'may be out of date');
+
+  await tab.page.route('**/schema-registry/**', (route) => route.fulfill({ status: 500, json: { title: 'a passing fault' } }));
+  await tab.follow('Schemas');
+  await tab.sees('A passing fault.');
+  await tab.page.unrouteAll();
+  await tab.sees('The built-in schema registry is off.');
+  assert.doesNotMatch(await tab.text(), /passing fault/);
+});
+
+test('a change whose response is lost has an unknown outcome', async (t) => {
+  const tab = await open(t);
+  await tab.visit('topic', { name: 'orders' });
+  await tab.press('Produce');
+  await tab.page.route('**/records', (route) => route.fetch().then(() => route.abort()));
+  await tab.press('Produce');
+  await tab.sees('The outcome is unknown.', 'The record may have been stored.');
 });
 
 test('the overview shows how far a node is in draining, joining and leaving', async (t) => {

@@ -42,7 +42,7 @@ test('the login leads to the page that was asked for, and a logout ends the sess
   const tab = await open(t);
   await tab.visit('topic', { name: 'orders' });
   await tab.logIn('alice', 'guess');
-  await tab.sees(/invalid credentials/i);
+  await tab.sees('The user name or the password is wrong.');
   await tab.logIn('alice');
   await tab.sees('{"id":"e1"}');
   const cookies = await tab.page.context().cookies();
@@ -105,12 +105,19 @@ test('a revocation and a deleted user apply to a page that is open', async (t) =
   await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics/~orders/records'), 403));
   await cluster.api('POST', '/topics/orders/streams/bea', [event('too-late', 'orders.changed')]);
   await tab.sees(/may not (Read|Describe)/);
-  assert.doesNotMatch(await tab.text(), /too-late/);
+  assert.doesNotMatch(await tab.text(), /too-late|"e1"/);
   await cluster.stela(['user', 'delete', 'carol']);
   await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics'), 401));
   // The page's own refresh may get there first, and the login form has no links.
   await tab.page.getByRole('link', { name: 'Groups', exact: true }).evaluateAll((links) => links[0] instanceof HTMLElement && links[0].click());
   await tab.sees('Log in to Stela');
+});
+
+test('a logout that fails says that the session may go on', async (t) => {
+  const tab = await open(t, { user: 'alice' });
+  await tab.page.route('**/console/session', (route) => route.abort());
+  await tab.press('Log out');
+  await tab.sees('The outcome is unknown.', 'You may still be logged in.');
 });
 
 test('a logout in another tab ends a live stream', async (t) => {

@@ -29,9 +29,48 @@ test('an order is placed and watched until it has shipped', async (t) => {
 
   await tab.fill({ Payment: 'declined:card_declined' });
   await tab.press('Place order');
-  await tab.sees('DECLINED', 'card_declined');
+  await tab.sees('DECLINED', 'card_declined', 'Nothing was charged.', 'order.declined');
+  assert.doesNotMatch(await tab.text(), /refund/);
   await tab.page.goBack();
   await tab.sees('SHIPPED');
+});
+
+test('a repeated click or key places one order, however fast the shop is', async (t) => {
+  const tab = await open(t, { origin });
+  await tab.page.goto('./');
+  await tab.sees(/\d in stock/);
+  /** @type {Set<string | undefined>} */
+  const keys = new Set();
+  tab.page.on('request', (request) => request.method() === 'POST' && keys.add(request.headers()['idempotency-key']));
+  await tab.page.clock.install();
+  await tab.page.clock.pauseAt(Date.now() + 60_000);
+  await tab.press('Place order');
+  await tab.page.waitForURL(/order=/);
+  await tab.page.clock.runFor(150);
+  await tab.press('Place order');
+  await tab.sees('This order was placed just now.');
+  await Promise.all([tab.page.waitForResponse('**/v1/orders'), tab.page.getByLabel('Customer').press('Enter')]);
+  await tab.button('Place order').click({ trial: true });
+  assert.equal(keys.size, 1);
+  await tab.page.clock.runFor(3000);
+  await Promise.all([tab.page.waitForResponse('**/v1/orders'), tab.press('Place order')]);
+  assert.equal(keys.size, 2);
+});
+
+test('an order lists its articles, and a shortage is explained', async (t) => {
+  const { stock } = await cluster.api('GET', '/stock', undefined, origin);
+  const { sku, available } = stock.at(-1);
+  const headers = { 'Content-Type': 'application/json', 'Idempotency-Key': 'count' };
+  assert.ok((await fetch(`${origin}/v1/stock/${sku}/adjust`, { method: 'POST', headers, body: JSON.stringify({ delta: 2 - available, reason: 'counted' }) })).ok);
+  const tab = await open(t, { origin });
+  await tab.page.goto('./');
+  await tab.fill({ Article: sku, Quantity: '2' });
+  await tab.sees(/^2 in stock$/);
+  await tab.press('Place order');
+  await tab.sees('SHIPPED', `2 × ${sku} at`, 'sold out');
+  await tab.fill({ Quantity: '1' });
+  await tab.press('Place order');
+  await tab.sees(`Not enough in stock (${sku}: 1 ordered, 0 available).`, 'was refunded');
 });
 
 test('each service shows its lag, and each button rebuilds its service', async (t) => {
@@ -66,5 +105,6 @@ test('the page says when the shop is gone', async (t) => {
   await tab.page.goto('./');
   await tab.sees('inventory');
   await cluster.kill('shop');
-  await tab.sees('The server is not responding.');
+  await tab.sees('The server is not responding.', 'may be out of date');
+  assert.doesNotMatch(await tab.text(), /ready/);
 });

@@ -34,13 +34,23 @@ export function duration(ms) {
 }
 
 /**
- * Returns a time in the browser's zone, to the millisecond.
+ * Returns the browser's offset from UTC at a time, such as +01:00.
+ * @param {Date} at
+ */
+export function zoneAt(at) {
+  const minutes = -at.getTimezoneOffset();
+  return (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+}
+
+/**
+ * Returns a time in the browser's zone, to the millisecond and with that zone.
  * @param {string} text RFC 3339
  */
 export function localTime(text) {
   const at = new Date(text);
   if (Number.isNaN(at.getTime())) return text;
-  return new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().replace('T', ' ').replace('Z', '');
+  const local = new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString();
+  return local.replace('T', ' ').replace('Z', ` ${zoneAt(at).replace('+00:00', 'UTC')}`);
 }
 
 /**

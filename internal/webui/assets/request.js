@@ -30,22 +30,29 @@ export class Problem extends Error {
 const timeout = 20_000;
 
 /**
- * Sends a request, and throws a Problem unless it succeeds.
+ * Sends a request, and throws a Problem unless it succeeds and its whole response arrives.
  * @param {string} url
  * @param {RequestInit} options
+ * @param {string} doubt says what may have happened if a change gets no verdict; '' if that does not matter
  */
-export async function request(url, options = {}) {
+export async function request(url, options = {}, doubt = 'The change may have been made. Check that before you repeat it.') {
   const signals = [AbortSignal.timeout(timeout), ...(options.signal ? [options.signal] : [])];
-  let response;
+  let problem;
   try {
-    response = await fetch(url, { ...options, signal: AbortSignal.any(signals) });
+    const response = await fetch(url, { ...options, signal: AbortSignal.any(signals) });
+    const content = await response.arrayBuffer();
+    const whole = new Response(content.byteLength > 0 ? content : null, response);
+    if (whole.ok) return whole;
+    problem = new Problem(whole.status, await whole.json().catch(() => proxyProblem(whole.status)), Number(whole.headers.get('Retry-After')));
   } catch {
     options.signal?.throwIfAborted();
-    throw new Problem(0, { title: 'the server is not responding' });
+    problem = new Problem(0, { title: 'the server is not responding' });
   }
-  if (response.ok) return response;
-  const body = await response.json().catch(() => proxyProblem(response.status));
-  throw new Problem(response.status, body, Number(response.headers.get('Retry-After')));
+  if (doubt && (options.method ?? 'GET') !== 'GET' && (problem.unreachable || [500, 504].includes(problem.status))) {
+    problem.message = `${doubt} Cause: ${problem.unreachable ? problem.title : problem.message || problem.title}.`;
+    problem.title = 'the outcome is unknown';
+  }
+  throw problem;
 }
 
 /**

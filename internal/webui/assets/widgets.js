@@ -15,6 +15,7 @@ import { Problem } from './request.js';
  * @property {(row: Row) => string | number} [sort] makes the column sortable
  * @property {boolean} [numeric]
  * @property {boolean} [minor] hides the column on a phone
+ * @property {boolean} [wide] gives the cell a line of its own on a phone
  */
 
 /**
@@ -25,7 +26,7 @@ import { Problem } from './request.js';
  */
 export function table(columns, rows, head = (column) => ({ content: column.title })) {
   /** @param {Column<Row>} column */
-  const classOf = (column) => `${column.numeric ? 'numeric' : ''} ${column.minor ? 'minor' : ''}`;
+  const classOf = (column) => `${column.numeric ? 'numeric' : ''} ${column.minor ? 'minor' : ''} ${column.wide ? 'wide' : ''}`;
   const heads = columns.map((column) => {
     const { content, order } = head(column);
     return h('th', { scope: 'col', class: classOf(column), 'aria-sort': order }, content);
@@ -95,6 +96,10 @@ export function form(className, submit, ...children) {
   element.addEventListener('submit', (event) => {
     event.preventDefault();
     submit();
+  });
+  // The second half of a double click must not repeat a change, or confirm a warning that the first has raised.
+  element.addEventListener('click', (event) => {
+    if (event.detail > 1 && event.target instanceof HTMLButtonElement && event.target.type === 'submit') event.preventDefault();
   });
   return element;
 }

@@ -2,7 +2,7 @@
 
 import { get } from './api.js';
 import { auditTab } from './audit.js';
-import { h, show } from './dom.js';
+import { h, patch, show } from './dom.js';
 import { shorten } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, listing, tabs } from './parts.js';
@@ -35,7 +35,7 @@ function resourceOf({ resourceType, pattern, name }) {
 }
 
 /** @param {Page} page */
-export async function accessView(page) {
+export function accessView(page) {
   page.setTitle('Access');
   const { viewer } = page;
   const current = page.parameter('tab') || 'users';
@@ -47,7 +47,7 @@ export async function accessView(page) {
   } else if (!viewer.operations.includes('Describe')) {
     show(content, emptyState('Users and ACLs need the permission Describe on the cluster. An administrator grants that with:', 'stela acl allow USER describe --cluster'));
   } else if (current === 'check') {
-    await checkTab(page, content);
+    checkTab(page, content);
   } else {
     show(content, current === 'acls' ? aclsTab(page) : usersTab(page));
   }
@@ -96,7 +96,7 @@ function aclsTab(page) {
  * @param {Page} page
  * @param {Element} content
  */
-async function checkTab(page, content) {
+function checkTab(page, content) {
   /** @type {(name: string, hint?: string) => HTMLInputElement} */
   const input = (name, hint) => h('input', { value: page.parameter(name), placeholder: hint, required: !hint, maxlength: 1024, autocapitalize: 'none' });
   const [principal, name, host] = [input('principal'), input('name'), input('host', 'Optional')];
@@ -109,16 +109,19 @@ async function checkTab(page, content) {
   type.onchange = onType;
   onType();
   operation.value = page.parameter('operation') || 'Read';
-  const question = () => ({ principal: principal.value, operation: operation.value, host: host.value.trim() });
-  const submit = () => navigate(href('access', { tab: 'check', ...question(), type: type.value, name: name.value }));
+  const question = () => ({ principal: principal.value.trim(), operation: operation.value, host: host.value.trim() });
+  const submit = () => navigate(href('access', { tab: 'check', ...question(), type: type.value, name: type.value === 'Topic' ? name.value.trim() : name.value }));
   const fields = [field('May this user', principal), field('Operation', operation), field('Resource', type), field('Name', name), field('From host', host)];
   show(content, form('card toolbar', submit, fields, h('button', { class: 'primary' }, 'Check')));
   if (!page.parameter('operation')) return;
 
-  /** @type {Explanation} */
-  const answer = await get('/access/explanation', { ...question(), resource: name.disabled ? 'cluster' : `${type.value}:${name.value}` }, page.signal);
+  const asked = { ...question(), resource: name.disabled ? 'cluster' : `${type.value}:${name.value}` };
   const resource = name.disabled ? 'the cluster' : `${type.value} ${shorten(name.value)}`;
-  const verdict = `${answer.allowed ? 'Yes' : 'No'}: ${shorten(answer.principal)} may ${answer.allowed ? '' : 'not '}${operation.value} ${resource}.`;
-  content.append(notice(answer.allowed ? 'good' : 'warn', verdict, answer.reason));
-  if (answer.acls.length > 0) content.append(table(aclColumns, answer.acls));
+  const result = content.appendChild(h('div', { class: 'stack tight' }));
+  page.poll(5000, async () => {
+    /** @type {Explanation} */
+    const answer = await get('/access/explanation', asked, page.signal);
+    const verdict = `${answer.allowed ? 'Yes' : 'No'}: ${shorten(answer.principal)} may ${answer.allowed ? '' : 'not '}${asked.operation} ${resource}.`;
+    patch(result, notice(answer.allowed ? 'good' : 'warn', verdict, answer.reason), answer.acls.length > 0 && table(aclColumns, answer.acls));
+  });
 }

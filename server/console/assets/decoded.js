@@ -1,14 +1,12 @@
 // Shows keys and values that the node has decoded with their schemas, or why it could not.
 
-import { path, urlOf } from './api.js';
 import { h } from './dom.js';
 import { plural } from './format.js';
 import { link } from './page.js';
-import { request } from './request.js';
 import { decode, preview, viewer } from './value.js';
 import { badge, notice } from './widgets.js';
 
-/** @import { Contents, Decoded, RecordsPage } from './types.js' */
+/** @import { Contents } from './types.js' */
 
 export const formatNames = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
 const maxStoryId = 1000;
@@ -22,26 +20,43 @@ const maxStoryId = 1000;
 export function previewOf(record, part, absent) {
   const decoded = record[`${part}Decoded`];
   if (decoded?.text) return preview(decoded.text, absent);
-  return [decoded ? [badge('not decoded', 'warn'), ' '] : [], preview(decode(record[part], record[`${part}Base64`]), absent)].flat();
+  const id = unknownSchemaOf(record, part);
+  const mark = decoded ? badge('not decoded', 'warn') : id > 0 && badge(`unknown schema ${id}`);
+  return [mark ? [mark, ' '] : [], preview(decode(record[part], record[`${part}Base64`]), absent)].flat();
+}
+
+/**
+ * Returns the schema id with which bytes seem to begin although the node has not looked at them, or 0.
+ * @param {Contents} record
+ * @param {'key' | 'value'} part
+ */
+function unknownSchemaOf(record, part) {
+  const value = decode(record[part], record[`${part}Base64`]);
+  const data = typeof value === 'string' ? new TextEncoder().encode(value.slice(0, 20)) : value;
+  // Keys of these sizes are usually numbers or UUIDs.
+  if (record[`${part}Decoded`] || !data || data.length < 5 || data[0] !== 0 || (part === 'key' && [8, 16].includes(data.length))) return 0;
+  return new DataView(data.buffer).getInt32(1);
 }
 
 /**
  * Returns what goes above the bytes of an opened record.
- * @param {Partial<Contents>} record
+ * @param {Contents} record
  * @returns {(Node | false | undefined)[]}
  */
-export function decodedParts({ keyDecoded, valueDecoded }) {
-  const key = keyDecoded?.text ?? '';
+export function decodedParts(record) {
+  const key = record.keyDecoded?.text ?? '';
   const id = key.startsWith('"') ? String(JSON.parse(key)) : key;
   const story = id !== '' && id.length <= maxStoryId && h('div', { class: 'row links' }, link('story', { id }, 'Story of the decoded key'));
-  return [decodedPart('key', keyDecoded), story, decodedPart('value', valueDecoded)];
+  return [decodedPart(record, 'key'), story, decodedPart(record, 'value')];
 }
 
 /**
- * @param {string} part
- * @param {Decoded | undefined} decoded
+ * @param {Contents} record
+ * @param {'key' | 'value'} part
  */
-function decodedPart(part, decoded) {
+function decodedPart(record, part) {
+  const [decoded, id] = [record[`${part}Decoded`], unknownSchemaOf(record, part)];
+  if (id > 0) return notice('info', `The ${part} begins like one with schema ${id}, which this node does not know.`, 'The node has no schema registry, or its registry lacks that id.');
   if (!decoded) return undefined;
   if (!decoded.text || !decoded.format) return notice('warn', `The ${part} is not decoded.`, decoded.error ?? '');
   return viewer(`Decoded ${part}`, decoded.text, `${formatNames[decoded.format]}, schema ${decoded.schemaId}`);
@@ -55,21 +70,4 @@ function decodedPart(part, decoded) {
 export function undecodedNotice(reason, records = 0) {
   const subject = records ? plural(records, 'record') : 'Some records';
   return notice('warn', `${subject} could not be decoded, so matches may be missing.`, reason);
-}
-
-/**
- * Returns the decoding of an event of the stream in the page's URL. A read of a stream has only the bytes,
- * and lacks the header that may name their schema.
- * @param {string | undefined} base64 the event's data
- * @param {unknown} offset
- */
-export async function decodeEvent(base64, offset) {
-  if (!base64) return undefined;
-  const parameters = new URLSearchParams(location.search);
-  const key = decode(parameters.get('key'), parameters.get('key64') || undefined) ?? '';
-  const url = urlOf(path`/topics/${parameters.get('topic') ?? ''}/records`, { offset: String(offset), limit: 1 });
-  // A key may be binary, which only the encoding of paths preserves.
-  /** @type {RecordsPage} */
-  const { records: [record] } = await (await request(`${url}&stream=${path`${key}`.slice(1)}`, {})).json();
-  return record?.offset === Number(offset) ? record.valueDecoded : undefined;
 }

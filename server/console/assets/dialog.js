@@ -1,7 +1,9 @@
 // The dialog through which every change goes.
 
-import { h, show, visible } from './dom.js';
+import { h, patch, show, visible } from './dom.js';
 import { shorten } from './format.js';
+import { Freshness } from './freshness.js';
+import { reload } from './page.js';
 import { Problem } from './request.js';
 import { button, errorNotice, field, form } from './widgets.js';
 
@@ -15,53 +17,99 @@ import { button, errorNotice, field, form } from './widgets.js';
  * @property {string} [dismiss] the label of the other button
  * @property {() => Promise<void>} submit An error keeps the dialog open.
  * @property {string} [confirm] the name to type before a change that cannot be undone
- * @property {() => boolean} [isReady]
+ * @property {(signal: AbortSignal) => Promise<Preview | undefined>} [preview] says what the change would do now, or
+ *   returns undefined while the input is incomplete. The button works only while its result is current.
  */
+/** @typedef {{ content: Child, isHarmless?: boolean }} Preview A harmless change needs no confirmation. */
 
-/**
- * Opens a dialog, and returns the function to call when the result of isReady has changed.
- * @param {DialogOptions} options
- */
-export function openDialog({ title, content, action, dismiss = 'Cancel', submit, confirm, isReady = () => true }) {
+const previewInterval = 2000;
+
+/** @param {DialogOptions} options */
+export function openDialog({ title, content, action, dismiss = 'Cancel', submit, confirm, preview }) {
   const phrase = confirm === undefined || isTypable(confirm) ? confirm : 'confirm';
   const typed = h('input', { autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' });
-  const proceed = h('button', { class: phrase ? 'destructive' : 'primary' }, action);
-  const problem = h('div');
-  let busy = false;
+  const confirmation = field(`Type ${phrase} to confirm`, typed);
+  const proceed = h('button', {}, action);
+  const [outlook, problem] = [h('div', { class: 'stack tight' }), h('div')];
+  let [busy, isReady, mustConfirm] = [false, !preview, !preview && phrase !== undefined];
+  let previewing = new AbortController();
 
   function update() {
-    proceed.disabled = busy || !isReady() || (phrase !== undefined && typed.value !== phrase);
+    confirmation.hidden = !mustConfirm;
+    proceed.className = mustConfirm ? 'destructive' : 'primary';
+    proceed.disabled = busy || !isReady || (mustConfirm && typed.value !== phrase);
+  }
+
+  /** Replaces the preview, which belongs to an earlier input. */
+  function startPreview() {
+    if (!preview) return;
+    previewing.abort();
+    const { signal } = (previewing = new AbortController());
+    const shown = h('div', { class: 'stack tight' });
+    const freshness = new Freshness([shown], explain);
+    /** @type {Preview | undefined} */
+    let result;
+    isReady = false;
+    show(outlook, freshness.element, shown);
+    void freshness.poll(previewInterval, signal, async () => {
+      if (busy) return;
+      result = await preview(signal);
+      patch(shown, result?.content);
+    }, () => {
+      if (signal.aborted) return;
+      isReady = result !== undefined && freshness.isCurrent;
+      if (result) mustConfirm = phrase !== undefined && !result.isHarmless;
+      update();
+    });
   }
 
   async function run() {
     busy = true;
+    show(problem);
     update();
     try {
       await submit();
       dialog.close();
     } catch (error) {
-      if (error instanceof Problem && error.status === 401) dispatchEvent(new Event('loggedout'));
-      show(problem, errorNotice(error));
+      // The user must learn of the failure even after closing the dialog.
+      if (!dialog.open && error instanceof Problem) reload(errorNotice(error));
+      show(problem, explain(error));
       problem.scrollIntoView({ block: 'nearest' });
     }
     busy = false;
+    if (dialog.open) startPreview();
     update();
   }
 
+  function remove() {
+    previewing.abort();
+    dialog.remove();
+  }
+
   /** @type {HTMLDialogElement} */
-  const dialog = h('dialog', { 'aria-label': visible(shorten(title)), oninput: update, onclose: () => dialog.remove() }, form(
+  const dialog = h('dialog', { 'aria-label': visible(shorten(title)), oninput: update, onclose: remove }, form(
     'stack tight',
     run,
     h('h2', {}, shorten(title)),
-    content,
-    phrase && field(`Type ${phrase} to confirm`, typed),
+    h('div', { class: 'stack tight', oninput: startPreview }, content),
+    preview && outlook,
+    phrase && confirmation,
     problem,
     h('div', { class: 'row end' }, button(dismiss, () => dialog.close()), proceed),
   ));
+  startPreview();
   update();
   document.body.append(dialog);
   dialog.showModal();
-  return update;
+}
+
+/**
+ * @param {unknown} error
+ * @param {Child} [age]
+ */
+function explain(error, age) {
+  if (error instanceof Problem && error.status === 401) dispatchEvent(new Event('loggedout'));
+  return errorNotice(error, age);
 }
 
 /**

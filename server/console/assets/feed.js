@@ -6,7 +6,7 @@ import { h, patch, show } from './dom.js';
 import { count, plural } from './format.js';
 import { emptyState, progress } from './parts.js';
 import { withHeadings } from './record.js';
-import { poll } from './request.js';
+import { ShownRecords } from './shown.js';
 import { button, notice } from './widgets.js';
 
 /** @import { Query } from './api.js' */
@@ -26,6 +26,8 @@ export class Feed {
   #rowOf;
   #empty;
   #isSearch;
+  #topic;
+  #shown;
   #list = h('div', { class: 'records' });
   #status = h('div');
   #tailStatus = h('div', { class: 'muted' });
@@ -43,7 +45,7 @@ export class Feed {
   #undecoded = h('div');
   #undecodedRecords = 0;
   #hint = h('div');
-  /** @param {unknown} error The page's own polls would remove it from the page's place for errors. */
+  /** @param {unknown} error */
   #report = (error) => this.#page.report(error, this.#problem);
 
   /**
@@ -56,6 +58,8 @@ export class Feed {
    */
   constructor(page, topic, query, rowOf, empty, headings = ['Time', 'Partition / offset', 'Key', 'Value']) {
     this.#page = page;
+    this.#topic = topic;
+    this.#shown = new ShownRecords(page, clip);
     this.#route = path`/topics/${topic}/records`;
     this.#query = { ...query, clip };
     this.#rowOf = rowOf;
@@ -66,7 +70,32 @@ export class Feed {
     const parts = this.#isSearch ? [this.#status, list] : [list, this.#status];
     this.element = h('div', { class: 'stack tight' }, this.#problem, this.#tailStatus, parts);
     if (this.#isSearch) this.#status.before(this.#undecoded, this.#hint);
-    void this.#load();
+    /** It says whether the first read has succeeded. */
+    this.loaded = this.#load().then(() => this.#remaining !== Infinity);
+  }
+
+  /** @param {(record: StoredRecord) => boolean} isGone */
+  remove(isGone) {
+    this.#shown.remove(isGone);
+  }
+
+  /**
+   * @param {StoredRecord[]} records
+   * @param {string} revision
+   */
+  #rowsOf(records, revision) {
+    return records.map((record) => {
+      let row = this.#rowOf(record);
+      /** @param {StoredRecord | undefined} stored */
+      const replace = (stored) => {
+        const old = row;
+        if (stored) old.replaceWith((row = this.#rowOf(stored)));
+        else old.remove();
+        return row;
+      };
+      this.#shown.add({ topic: this.#topic, revision, record, row, replace });
+      return row;
+    });
   }
 
   /**
@@ -97,7 +126,7 @@ export class Feed {
         this.#newest ||= page.start;
         [this.#next, this.#remaining] = [page.next, page.remaining];
         this.#scanned += page.scanned;
-        this.#list.append(...page.records.map(this.#rowOf));
+        this.#list.append(...this.#rowsOf(page.records, page.revision));
         wanted -= page.records.length;
       }
     } catch (error) {
@@ -105,6 +134,7 @@ export class Feed {
     }
     this.#loading.abort();
     this.#showResult();
+    if (this.#remaining === 0 && this.#list.childElementCount === 0) this.#page.searchTrimmed('text', 'key', 'header', 'field');
   }
 
   #showProgress() {
@@ -136,8 +166,15 @@ export class Feed {
   async follow() {
     this.stopFollowing();
     const signal = AbortSignal.any([this.#page.signal, this.#tail.signal]);
-    await poll(tailInterval, signal, () => this.#readNewest(signal), this.#report);
+    await this.#page.poll(tailInterval, () => this.#readNewest(signal), signal);
     return !signal.aborted;
+  }
+
+  /** Replaces "no messages" once there are some. The feed must be read backward from the end, and not follow. */
+  fillIfEmpty() {
+    if (this.#isSearch || this.#list.childElementCount > 0) return;
+    this.stopFollowing();
+    this.#readNewest(AbortSignal.any([this.#page.signal, this.#tail.signal])).catch(() => undefined); // The next call tries again.
   }
 
   stopFollowing() {
@@ -158,7 +195,7 @@ export class Feed {
       [records, this.#newest] = [[...records, ...end.records.reverse()], end.start];
       show(this.#tailStatus, `The topic grows too fast to show everything: about ${plural(this.#skipped, 'record')} were skipped.`);
     }
-    this.#list.prepend(...records.map(this.#rowOf).reverse());
+    this.#list.prepend(...this.#rowsOf(records, page.revision).reverse());
     if (this.#list.childElementCount > this.#rowsToKeep && records.length > 0) {
       for (const row of [...this.#list.children].slice(this.#rowsToKeep)) row.remove();
       this.#trimmed = true; // Older records would follow a gap.

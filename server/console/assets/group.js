@@ -3,7 +3,7 @@
 import { change, get, path } from './api.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
-import { count, shorten } from './format.js';
+import { count, duration, shorten } from './format.js';
 import { stateBadge } from './groups.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
@@ -12,11 +12,14 @@ import { Trends } from './trend.js';
 import { button, notice, section } from './widgets.js';
 
 /** @import { Page } from './page.js' */
+/** @import { Lane } from './trend.js' */
 /** @import { Group, GroupPartition } from './types.js' */
 /** @import { Column } from './widgets.js' */
 
 /** @param {GroupPartition} p */
 const idOf = (p) => `${p.topic} ${p.partition}`;
+/** @param {GroupPartition} p */
+const laneOf = (p) => ({ done: p.offset, lag: p.lag, age: p.oldestAgeMs });
 
 /** @param {Page} page */
 export function groupView(page) {
@@ -31,12 +34,13 @@ export function groupView(page) {
   const columns = [
     {
       title: 'Partition',
-      cell: (p) => link('topic', { name: p.topic, partition: p.partition, at: Math.max(0, p.offset), order: 'oldest' }, `${shorten(p.topic, 60)} / ${p.partition}`),
+      cell: (p) => link('topic', { name: p.topic, partition: p.partition, at: Math.max(p.firstOffset, p.offset), order: 'oldest' }, `${shorten(p.topic, 60)} / ${p.partition}`),
     },
     { title: 'Client', minor: true, cell: (p) => shorten(clients.get(p.member) ?? '', 40) },
     { title: 'Offset', numeric: true, minor: true, cell: (p) => (p.offset < 0 ? 'none' : count(p.offset)) },
     { title: 'End', numeric: true, minor: true, cell: (p) => count(p.nextOffset) },
     { title: 'Lag', numeric: true, sort: (p) => p.lag, cell: (p) => count(p.lag) },
+    { title: 'Oldest', numeric: true, minor: true, sort: (p) => p.oldestAgeMs, cell: (p) => (p.oldestAgeMs > 0 ? duration(p.oldestAgeMs) : '–') },
     { title: 'Trend', minor: true, cell: (p) => trends.sparkline(idOf(p)) },
     { title: 'Catches up', cell: (p) => trends.outlook(idOf(p)) },
   ];
@@ -54,7 +58,7 @@ export function groupView(page) {
     /** @type {Group} */
     const group = await get(path`/groups/${name}`, {}, page.signal);
     const lag = group.partitions.reduce((sum, p) => sum + p.lag, 0);
-    trends.record([['', lag, group.partitions.map((p) => p.lag)], ...group.partitions.map((p) => /** @type {[string, number]} */ ([idOf(p), p.lag]))]);
+    trends.record([['', lag, group.partitions.map(laneOf)], ...group.partitions.map((p) => /** @type {[string, number, Lane[]]} */ ([idOf(p), p.lag, [laneOf(p)]]))]);
     clients = new Map(group.members.map((m) => [m.id, m.clientId]));
     page.setTitle(name || '(empty name)', {
       parent,

@@ -38,7 +38,7 @@ export function groupsView(page) {
   page.poll(3000, async () => {
     /** @type {{ groups: GroupSummary[] }} */
     const { groups } = await get('/groups', {}, page.signal);
-    trends.record(groups.map((g) => [g.name, g.lag ?? -1, g.lags]));
+    trends.record(groups.map((g) => [g.name, g.lag ?? -1, g.lags?.map((lag, i) => ({ done: g.offsets?.[i] ?? -1, lag, age: g.oldestAgesMs?.[i] ?? 0 }))]));
     list.update(groups);
   });
 }

@@ -60,16 +60,16 @@ function columnsOf(page, queue, topic) {
   return [
     { title: 'Position', cell: (job) => link('topic', { name: topic, partition: job.partition, at: job.offset, order: 'oldest' }, `${job.partition} / ${count(job.offset)}`) },
     { title: 'Key', minor: true, cell: (job) => h('code', {}, previewOf(job, 'key', '')) },
-    { title: 'Value', cell: valueOf },
+    { title: 'Value', wide: true, cell: valueOf },
     { title: 'Failures', numeric: true, minor: true, cell: (job) => count(job.failures) },
-    areLetters ? { title: 'Error', cell: (job) => h('bdi', {}, shorten(job.error ?? '', 300)) } : { title: 'State', cell: (job) => [job.state, job.due && h('div', { class: 'muted' }, 'due ', timeCell(job.due))] },
+    areLetters ? { title: 'Error', wide: true, cell: (job) => h('bdi', {}, shorten(job.error ?? '', 300)) } : { title: 'State', cell: (job) => [job.state, job.due && h('div', { class: 'muted' }, 'due ', timeCell(job.due))] },
     ...(page.mayChange(queue, 'Read') ? [{ title: 'Actions', cell: actionsOf }] : []),
   ];
 }
 
 /** @param {Job} job */
 function valueOf(job) {
-  return h('code', {}, previewOf(job, 'value', 'none'));
+  return h('code', {}, previewOf(job, 'value', job.state === 'dead' && job.key === null ? 'no copy' : 'none'));
 }
 
 /**

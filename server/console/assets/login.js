@@ -2,7 +2,7 @@
 
 import { root } from './api.js';
 import { h, show } from './dom.js';
-import { request } from './request.js';
+import { Problem, request } from './request.js';
 import { button, errorNotice, field, form } from './widgets.js';
 
 const session = `${root}/session`;
@@ -20,10 +20,11 @@ export function loginForm(done, cancel) {
     const basic = String.fromCharCode(...new TextEncoder().encode(`${user.value}:${password.value}`.slice(0, 8192)));
     const token = password.value.trim().replace(/[^\x21-\x7e]/g, '?');
     try {
-      await request(session, { method: 'POST', headers: { Authorization: user.value ? `Basic ${btoa(basic)}` : `Bearer ${token}` } });
+      await request(session, { method: 'POST', headers: { Authorization: user.value ? `Basic ${btoa(basic)}` : `Bearer ${token}` } }, '');
       done();
     } catch (error) {
-      show(problem, errorNotice(error));
+      const isWrong = error instanceof Problem && error.status === 401 && error.message.endsWith('invalid credentials');
+      show(problem, errorNotice(!isWrong ? error : user.value ? 'the user name or the password is wrong' : 'the token is not valid; to log in with a password, enter a user'));
       password.select();
     }
   }
@@ -42,5 +43,5 @@ export function loginForm(done, cancel) {
 }
 
 export function logOut() {
-  return request(session, { method: 'DELETE' });
+  return request(session, { method: 'DELETE' }, 'You may still be logged in.');
 }

@@ -74,7 +74,7 @@ function showAccount(viewer) {
     h('div', { class: 'muted', title: `Cluster ${viewer.cluster}` }, `Node ${viewer.node}`, viewer.authentication && [' · ', h('bdi', {}, shorten(name, 40))]),
     viewer.readOnly && badge('read-only', 'info'),
     theme,
-    viewer.hasSession && button('Log out', () => logOut().finally(reload), 'small'),
+    viewer.hasSession && button('Log out', () => logOut().then(() => reload(), (error) => reload(errorNotice(error, ' Log out again, or close the browser.'))), 'small'),
     viewer.authentication && !viewer.hasSession && button('Log in', () => showLogin(() => reload()), 'small'),
   );
 }
@@ -116,7 +116,7 @@ async function showView(page) {
     await (current?.views[name] ?? missingView)(page);
   } catch (error) {
     page.report(error);
-    if (!(error instanceof Problem && error.unreachable)) return;
+    if (!(error instanceof Problem && error.temporary)) return;
     await sleep(2000, page.signal);
     if (!page.signal.aborted) void open();
   }

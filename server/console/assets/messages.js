@@ -4,7 +4,7 @@ import { path, persist, urlOf } from './api.js';
 import { undecodedNotice } from './decoded.js';
 import { h, patch, show } from './dom.js';
 import { Feed } from './feed.js';
-import { bytes, shorten } from './format.js';
+import { bytes, count, shorten } from './format.js';
 import { href, navigate } from './page.js';
 import { emptyState, progress, save } from './parts.js';
 import { recordRow } from './record.js';
@@ -14,7 +14,7 @@ import { button, errorNotice, field, form, notice, select } from './widgets.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Page } from './page.js' */
-/** @import { Topic } from './types.js' */
+/** @import { StoredRecord, Topic } from './types.js' */
 
 // The browser assembles a download in its memory.
 const maxDownloadBytes = 500_000_000;
@@ -39,7 +39,9 @@ export function messagesTab(page, topic) {
     return { element: h('div', { class: 'stack tight' }, toolbar, errorNotice(error)) };
   }
   const empty = emptyState('The topic has no messages. Write one:', `echo hello | stela produce ${name}${page.connectionFlags}`);
-  const feed = new Feed(page, name, query, (record) => recordRow(page, name, record), empty);
+  const target = linkTarget(page, topic, query);
+  const feed = new Feed(page, name, query, (record) => target.mark(record, recordRow(page, name, record)), empty);
+  void feed.loaded.then((isLoaded) => isLoaded && target.explain());
   const live = button('Live tail', () => setLive(!page.parameter('live')));
 
   /** @param {boolean} on */
@@ -59,7 +61,60 @@ export function messagesTab(page, topic) {
     button('Download', () => download(page, name, query, status)),
     topic.summary.eventStore && h('a', { href: href('streams', { topic: name }) }, 'Show as streams'),
   );
-  return { element: h('div', { class: 'stack tight' }, toolbar, actions, status, feed.element) };
+  return {
+    element: h('div', { class: 'stack tight' }, toolbar, actions, status, zoneNote(page), target.element, feed.element),
+    /** @param {Topic} current */
+    update({ partitions, summary }) {
+      feed.remove((record) => record.offset < (partitions[record.partition]?.firstOffset ?? 0));
+      if (isNewestFirst && !page.parameter('live') && summary.records > 0) feed.fillIfEmpty();
+    },
+  };
+}
+
+/**
+ * Opens and marks the record at the offset in the URL, or says why the list lacks it.
+ * @param {Page} page
+ * @param {Topic} topic
+ * @param {Query} query
+ */
+function linkTarget(page, topic, query) {
+  const offset = query.offset && !(query.text || query.key || query.header || query.field) ? Number(query.offset) : -1;
+  const element = h('div');
+  /** @type {StoredRecord | undefined} */
+  let found;
+  // After a restore, or in a new topic of the same name, the offset belongs to another record.
+  const isLinked = () => ['', found?.time].includes(page.parameter('written'));
+  return {
+    element,
+    /** @type {(record: StoredRecord, row: HTMLDetailsElement) => HTMLElement} */
+    mark(record, row) {
+      if (record.offset !== offset) return row;
+      found = record;
+      row.open = row.classList.toggle('linked', isLinked());
+      return row;
+    },
+    explain() {
+      if (offset < 0 || (found && isLinked())) return;
+      const { firstOffset = 0, nextOffset = 0 } = topic.partitions[Number(query.partition)] ?? {};
+      const gone = `The record at offset ${count(offset)} is gone.`;
+      const [headline, cause] =
+        offset < firstOffset ? [gone, `Retention or a trim has removed it, and the partition now starts at offset ${count(firstOffset)}.`]
+        : found || (offset >= nextOffset && page.parameter('written')) ? [gone, 'The topic was created again or restored after the link was made.']
+        : offset >= nextOffset ? [`There is no record at offset ${count(offset)} yet.`, '']
+        : topic.summary.compacted ? [gone, 'Compaction has removed it, unless the offset only ended a transaction.']
+        : [`There is no record at offset ${count(offset)}.`, 'The offset ended a transaction, or its record was removed.'];
+      show(element, notice('warn', headline, cause));
+    },
+  };
+}
+
+/**
+ * Names the zone of a search that comes from another one.
+ * @param {Page} page
+ */
+function zoneNote(page) {
+  const zone = page.parameter('zone');
+  return zone && zone !== parseStart(page.parameter('at')).zone && notice('info', `This search was made in the time zone UTC${shorten(zone, 10)}.`, 'That zone applies unless its time names another.');
 }
 
 /**
@@ -70,6 +125,8 @@ export function messagesTab(page, topic) {
 function queryOf(page, topic) {
   const [text, key, header, partition, at, order] = ['text', 'key', 'header', 'partition', 'at', 'order'].map((name) => page.parameter(name));
   const start = parseStart(at ?? '');
+  // The zone goes into the URL, so that a shared search finds the same records everywhere.
+  if (start.zone) page.remember('zone', (start.zone = page.parameter('zone') || start.zone));
   if (start.offset && !partition && topic.partitions.length > 1) throw new Error('Each partition has its own offsets, so choose a partition too');
   return { text, key, header, field: page.parameter('field'), partition, ...start, direction: order === 'oldest' ? 'forward' : 'backward' };
 }
@@ -101,7 +158,8 @@ function searchForm(page, topic) {
     if (values.map(([, value]) => value).join('').length > maxSearchLength) {
       show(problem, errorNotice(`A search has at most ${maxSearchLength} characters; search for a part of the text`));
     } else {
-      navigate(href('topic', { name: topic.name, ...Object.fromEntries(values) }));
+      const zone = fields.at.value === page.parameter('at') ? page.parameter('zone') : '';
+      navigate(href('topic', { name: topic.name, ...Object.fromEntries(values), zone }));
     }
   }
 

@@ -3,8 +3,9 @@
 import { queryString, root } from './api.js';
 import { h, patch, show, visible } from './dom.js';
 import { shorten } from './format.js';
-import { Problem, poll } from './request.js';
-import { errorNotice } from './widgets.js';
+import { Freshness } from './freshness.js';
+import { Problem } from './request.js';
+import { errorNotice, notice } from './widgets.js';
 
 /** @import { Query, Viewer } from './api.js' */
 /** @import { Child } from './dom.js' */
@@ -46,6 +47,8 @@ export function reload(message) {
 }
 
 export class Page {
+  #freshness;
+
   /**
    * @param {Viewer} viewer
    * @param {AbortSignal} signal
@@ -58,7 +61,8 @@ export class Page {
     this.header = h('header', { class: 'row' });
     this.problem = h('div');
     this.body = h('div', { class: 'stack' });
-    this.element = h('div', { class: 'stack' }, this.header, h('div', {}, message), this.problem, this.body);
+    this.#freshness = new Freshness([this.header, this.body], (error, age) => this.#explain(error, age));
+    this.element = h('div', { class: 'stack' }, this.header, h('div', {}, message), this.#freshness.element, this.problem, this.body);
   }
 
   /** @param {string} name */
@@ -75,6 +79,19 @@ export class Page {
     if (value) this.parameters.set(name, value);
     else this.parameters.delete(name);
     history.replaceState(null, '', location.pathname + queryString(Object.fromEntries(this.parameters)));
+  }
+
+  /**
+   * Repeats a search that has found nothing without the spaces around its terms, and reports whether there
+   * were any. The exact terms come first, because a key may end in a space.
+   * @param {...string} names of the terms in the URL
+   */
+  searchTrimmed(...names) {
+    const padded = names.filter((name) => ![this.parameter(name), ''].includes(this.parameter(name).trim()));
+    if (padded.length === 0 || this.signal.aborted) return false;
+    for (const name of padded) this.remember(name, this.parameter(name).trim());
+    reload(notice('info', 'Nothing matched with the spaces around your search, so they were removed.'));
+    return true;
   }
 
   /**
@@ -113,13 +130,17 @@ export class Page {
    * @param {Element} place
    */
   report = (error, place = this.problem) => {
-    if (this.signal.aborted) return;
-    if (error instanceof Problem && error.status === 401) {
-      dispatchEvent(new Event('loggedout'));
-    } else {
-      patch(place, error !== undefined && errorNotice(error, this.#otherNodes(error)));
-    }
+    if (!this.signal.aborted) patch(place, error !== undefined && this.#explain(error));
   };
+
+  /**
+   * @param {unknown} error
+   * @param {Child} [age]
+   */
+  #explain(error, age) {
+    if (error instanceof Problem && error.status === 401 && !this.signal.aborted) dispatchEvent(new Event('loggedout'));
+    return errorNotice(error, age, this.#otherNodes(error));
+  }
 
   /** @param {unknown} error */
   #otherNodes(error) {
@@ -129,11 +150,13 @@ export class Page {
   }
 
   /**
-   * Calls refresh now and then at an interval.
+   * Calls refresh now and then at an interval. While it fails, the page shows the error and marks its
+   * content as old.
    * @param {number} ms
    * @param {() => Promise<unknown>} refresh
+   * @param {AbortSignal} signal ends the calls before the page does
    */
-  poll(ms, refresh) {
-    void poll(ms, this.signal, refresh, this.report);
+  poll(ms, refresh, signal = this.signal) {
+    return this.#freshness.poll(ms, signal, refresh);
   }
 }

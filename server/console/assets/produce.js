@@ -34,7 +34,8 @@ export function produce({ name, partitions }) {
         ...(format.value === 'base64' ? { valueBase64: value.value.replace(/\s/g, '') } : { value: value.disabled ? null : value.value }),
       };
       const options = { method: 'POST', headers: { 'Content-Type': 'application/jsonl' }, body: JSON.stringify(record) };
-      const { records: [at] } = await (await request(urlOf(path`/topics/${name}/records`), options)).json();
+      const doubt = 'The record may have been stored. Look for it in the topic before you produce it again.';
+      const { records: [at] } = await (await request(urlOf(path`/topics/${name}/records`), options, doubt)).json();
       navigate(href('topic', { name }), notice('good', `The record is stored in partition ${at.partition} at offset ${at.offset}.`));
     },
   });

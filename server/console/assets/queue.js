@@ -2,6 +2,7 @@
 
 import { change, get, path } from './api.js';
 import { chart } from './chart.js';
+import { meaningOf } from './configs.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
 import { count, plural, shorten } from './format.js';
@@ -36,8 +37,8 @@ const memberColumns = [
 
 /** @type {Column<QueueConfig>[]} */
 const configColumns = [
-  { title: 'Name', cell: (c) => [h('code', {}, c.name), h('div', { class: 'muted minor' }, c.documentation)] },
-  { title: 'Value', cell: (c) => [h('code', {}, shorten(c.value)), ' ', !c.default && badge('set', 'info')] },
+  { title: 'Name', wide: true, cell: (c) => [h('code', {}, c.name), h('div', { class: 'muted minor' }, c.documentation)] },
+  { title: 'Value', cell: (c) => [h('code', {}, shorten(c.value)), ' ', h('span', { class: 'muted' }, meaningOf(c.name, c.value)), ' ', !c.default && badge('set', 'info')] },
 ];
 
 /** @param {Page} page */
@@ -60,7 +61,7 @@ function overview(page) {
   page.poll(2000, async () => {
     /** @type {Queue} */
     const queue = await get(path`/queues/${name}`, {}, page.signal);
-    trends.record([['Backlog', queue.backlog, queue.partitions.map((p) => p.backlog)], ['In flight', queue.inFlight], ['Delayed', queue.delayed]]);
+    trends.record([['Backlog', queue.backlog, queue.partitions.map(laneOf)], ['In flight', queue.inFlight], ['Delayed', queue.delayed]]);
     page.setTitle(name, {
       parent,
       actions: [
@@ -75,6 +76,15 @@ function overview(page) {
     configs.update(queue.configs?.toSorted((a, b) => Number(a.default) - Number(b.default)) ?? []);
     if (!summary.isConnected) page.show(summary, section('Partitions', partitions.element), section('Members', members.element), section('Configs', configs.element));
   });
+}
+
+/**
+ * Messages that are delayed or in flight do not wait for a worker.
+ * @param {Queue['partitions'][number]} p
+ */
+function laneOf(p) {
+  const lag = Math.max(0, p.backlog - p.delayed - p.inFlight);
+  return { done: p.accepted + p.failed + p.cancelled + p.inFlight, lag, age: lag > 0 ? p.oldestAgeMs : -1 };
 }
 
 /** @param {Queue} queue */
@@ -115,10 +125,15 @@ function outcomesOf({ accepted, retried, failed, cancelled, removed }) {
 }
 
 /** @param {Queue} queue */
-function deleteQueue({ name, backlog }) {
+function deleteQueue({ name }) {
   openDialog({
     title: `Delete ${name}`,
-    content: h('p', {}, `This deletes the queue with its configs, and abandons its backlog of ${plural(backlog, 'message')}. Its topics and dead letters stay. If a worker declares it again, it continues where it was.`),
+    content: h('p', {}, 'This deletes the queue with its configs. Its topics and dead letters stay. If a worker declares it again, it continues where it was.'),
+    async preview(signal) {
+      /** @type {Queue} */
+      const { backlog } = await get(path`/queues/${name}`, {}, signal);
+      return { content: h('p', {}, `It abandons its backlog of ${plural(backlog, 'message')}.`) };
+    },
     confirm: name,
     action: 'Delete queue',
     async submit() {

@@ -26,6 +26,30 @@ export function headerOf(record, name) {
 }
 
 /**
+ * Returns a link to the message that a dead letter is about, or false for any other record.
+ * @param {Contents} record
+ */
+function jobLink(record) {
+  const [name = '', partition, at] = [/^__dlq\.errors\.topic$/, /^__dlq\.errors\.partition$/, /^__dlq\.errors\.offset$/].map((header) => headerOf(record, header));
+  return name !== '' && link('topic', { name, partition, at, order: 'oldest' }, `The failed message: ${shorten(name, 60)} ${partition} / ${at}`);
+}
+
+/**
+ * Says why a record has no value, if it has none.
+ * @param {Contents} record
+ */
+export function absenceOf(record) {
+  if (headerOf(record, /^ce_erased$/) === 'true') return 'erased';
+  return record.key === null && jobLink(record) ? 'dead letter' : 'tombstone';
+}
+
+const absences = {
+  erased: 'The data of this record was erased.',
+  'dead letter': 'This dead letter has no copy of its message. The link below leads to the message.',
+  tombstone: 'This is a tombstone: a record without a value. In a compacted topic, it deletes its key.',
+};
+
+/**
  * Returns a row whose content is made when it is first opened.
  * @param {Child} summary
  * @param {() => Child | Promise<Child>} contentOf
@@ -57,7 +81,7 @@ export function withHeadings(headings, list) {
 
 /** @param {string | undefined} time */
 export function timeCell(time) {
-  return h('time', { title: time }, time ? shorten(localTime(time), 30) : 'no time');
+  return h('time', { title: time }, time ? shorten(localTime(time), 34) : 'no time');
 }
 
 /** @param {StoredRecord} record */
@@ -75,7 +99,7 @@ export function recordRow(page, topic, record) {
     timeCell(record.time),
     h('span', { class: 'position', title: 'Partition and offset' }, `${record.partition} / ${count(record.offset)}`),
     h('span', { class: 'key' }, previewOf(record, 'key', '')),
-    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', 'tombstone')),
+    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', absenceOf(record))),
   ], () => storedContents(page, topic, record));
 }
 
@@ -84,20 +108,21 @@ export function recordRow(page, topic, record) {
  * @param {Page} page
  * @param {string} topic
  * @param {StoredRecord} record
+ * @param {boolean} isPartial
  */
-export async function storedContents(page, topic, record) {
+export async function storedContents(page, topic, record, isPartial = Boolean(record.clippedFrom)) {
   const { partition, offset } = record;
   /** @type {{ records: StoredRecord[] }} */
-  const { records: [whole] } = record.clippedFrom ? await get(path`/topics/${topic}/records`, { partition, offset, limit: 1 }, page.signal) : { records: [record] };
+  const { records: [whole] } = isPartial ? await get(path`/topics/${topic}/records`, { partition, offset, limit: 1 }, page.signal) : { records: [record] };
   if (whole?.offset !== offset) throw new Error('Retention or compaction has removed this record');
-  return [...decodedParts(whole), ...contents(whole, link('topic', { name: topic, partition, at: offset, order: 'oldest' }, 'Link to this record'))];
+  return [...decodedParts(whole), ...contents(whole, link('topic', { name: topic, partition, at: offset, order: 'oldest', written: whole.time }, 'Link to this record'))];
 }
 
 /**
  * @param {Contents} record
  * @param {Node} [place] a link to the record
  */
-export function contents(record, place) {
+function contents(record, place) {
   const [key, value] = [decode(record.key, record.keyBase64), decode(record.value, record.valueBase64)];
   const headers = record.headers.map((header) => ({ name: decode(header.name, header.nameBase64), value: decode(header.value, header.valueBase64) }));
   const correlation = headerOf(record, /correlation[-_.]?id$/i);
@@ -110,12 +135,12 @@ export function contents(record, place) {
   };
   return [
     key !== null && h('div', { class: 'row' }, new Blob([key]).size <= maxInlineLength && typeof key === 'string' && h('h3', {}, 'Key'), h('div', { class: 'grow' }, inline('Key', key))),
-    value === null ? h('p', {}, 'This is a tombstone: a record without a value. In a compacted topic, it deletes its key.') : viewer('Value', value),
+    value === null ? h('p', {}, absences[absenceOf(record)]) : viewer('Value', value),
     headers.length > 0 && table([
       { title: 'Header', cell: (header) => inline('Name', header.name) },
       { title: 'Value', cell: (header) => inline('Header', header.value) },
     ], headers.slice(0, maxHeaderRows)),
     headers.length > maxHeaderRows && h('small', {}, `A download has all ${count(headers.length)} headers.`),
-    h('div', { class: 'row links' }, story(key, 'Story of this key'), story(correlation, 'Story of this correlation id'), place),
+    h('div', { class: 'row links' }, jobLink(record), story(key, 'Story of this key'), story(correlation, 'Story of this correlation id'), place),
   ];
 }

@@ -2,11 +2,11 @@
 
 import { change, get, path } from './api.js';
 import { openDialog } from './dialog.js';
-import { h, show } from './dom.js';
+import { h } from './dom.js';
 import { count, plural } from './format.js';
 import { reload } from './page.js';
 import { localTime, timeExamples } from './start.js';
-import { errorNotice, field, notice, select, table } from './widgets.js';
+import { field, notice, select, table } from './widgets.js';
 
 /** @import { Group, ResetPlan } from './types.js' */
 
@@ -21,10 +21,8 @@ export function resetOffsets(group) {
   const partition = h('input', { type: 'number', min: 0, placeholder: 'All' });
   const target = select([['earliest', 'The earliest record'], ['latest', 'The end'], ['time', 'A time'], ['offset', 'An offset'], ['shift', 'Shift by']]);
   const value = h('input', { disabled: true });
-  const preview = h('div', { class: 'stack tight' });
   /** @type {ResetPlan | undefined} */
   let plan;
-  let asking = new AbortController();
 
   function targetQuery() {
     const text = value.value.trim();
@@ -37,47 +35,30 @@ export function resetOffsets(group) {
     return { [target.value === 'shift' ? 'shift' : 'to']: text.replaceAll(',', '') };
   }
 
-  async function refresh() {
-    asking.abort();
-    asking = new AbortController();
-    const { signal } = asking;
-    plan = undefined;
+  target.oninput = () => {
     value.placeholder = examples[target.value] ?? '';
     value.disabled = !value.placeholder;
-    update();
-    try {
-      if (value.disabled || value.value) {
-        plan = await get(path`/groups/${group.name}/reset`, { topic: topic.value, partition: partition.value, ...targetQuery() }, signal);
-      }
-      show(preview, plan && describe(plan));
-    } catch (error) {
-      if (!signal.aborted) show(preview, errorNotice(error));
-    }
-    update();
-  }
+  };
 
-  const isActive = group.members.length > 0;
-  const update = openDialog({
+  const route = path`/groups/${group.name}`;
+  openDialog({
     title: `Reset the offsets of ${group.name}`,
-    content: [
-      isActive && notice('warn', 'The group has members.', 'Stop its consumers first, or they would overwrite the new offsets.'),
-      h('div', { class: 'pair', oninput: refresh }, field('Topic', topic), field('Partition', partition), field('Reset to', target), field('Value', value)),
-      preview,
-    ],
+    content: h('div', { class: 'pair' }, field('Topic', topic), field('Partition', partition), field('Reset to', target), field('Value', value)),
     confirm: group.name,
     action: 'Reset offsets',
-    isReady: () => plan !== undefined,
+    async preview(signal) {
+      if (!value.disabled && !value.value) return undefined;
+      const query = { topic: topic.value, partition: partition.value, ...targetQuery() };
+      /** @type {[Group, ResetPlan]} */
+      const [{ members }, current] = await Promise.all([get(route, {}, signal), get(`${route}/reset`, query, signal)]);
+      plan = current;
+      return { content: [members.length > 0 && notice('warn', 'The group has members.', 'Stop its consumers first, or they would overwrite the new offsets.'), ...describe(plan)] };
+    },
     async submit() {
-      try {
-        await change('PUT', path`/groups/${group.name}/offsets`, plan);
-      } catch (error) {
-        void refresh();
-        throw error;
-      }
+      await change('PUT', `${route}/offsets`, plan);
       reload(notice('good', 'The offsets are reset.'));
     },
   });
-  void refresh();
 }
 
 /**

@@ -47,37 +47,47 @@ const referenceColumns = [
 ];
 
 /** @param {Page} page */
-export async function schemasView(page) {
+export function schemasView(page) {
   page.setTitle('Schemas');
   const list = listing(page, subjectColumns, {
     empty: emptyState('There are no subjects that you may see. Register a schema:', `stela schema register orders-value order.avsc --http ${location.origin}${root.replace(/\/console$/, '')}${page.connectionFlags}`),
     search: { label: 'Filter by subject', textOf: (v) => v.subject },
   });
-  try {
-    list.update(await get(page, '/schemas', { latestOnly: 'true', omitText: 'true' }));
-    page.show(list.element);
-  } catch (error) {
-    if (!(error instanceof Problem && error.status === 404)) throw error;
-    page.show(emptyState('The built-in schema registry is off. Turn it on:', `stela cluster config set schema.registry.enable=true${page.connectionFlags}`));
-  }
+  const off = emptyState('The built-in schema registry is off. Turn it on:', `stela cluster config set schema.registry.enable=true${page.connectionFlags}`);
+  page.poll(5000, async () => {
+    let content = list.element;
+    try {
+      list.update(await get(page, '/schemas', { latestOnly: 'true', omitText: 'true' }));
+    } catch (error) {
+      if (!(error instanceof Problem && error.status === 404)) throw error;
+      content = off;
+    }
+    if (!content.isConnected) page.show(content);
+  });
 }
 
 /** @param {Page} page */
-export async function subjectView(page) {
+export function subjectView(page) {
   const name = page.parameter('name');
   page.setTitle(name, { parent: link('schemas', {}, 'Schemas') });
-  /** @type {SchemaVersion} */
-  const shown = await get(page, path`/subjects/${name}/versions/${page.parameter('version') || 'latest'}`);
-  /** @type {[number[], { compatibilityLevel: string }]} */
-  const [versions, { compatibilityLevel }] = await Promise.all([
-    get(page, path`/subjects/${name}/versions`),
-    get(page, path`/config/${name}`, { defaultToGlobal: 'true' }),
-  ]);
-  const links = versions.toReversed().map((version) => h('a', { href: href('subject', { name, version }), 'aria-current': version === shown.version && 'page' }, `Version ${version}`));
-  page.show(
-    h('nav', { class: 'tabs versions', 'aria-label': 'Versions' }, links),
-    h('div', { class: 'row' }, badge(formatOf(shown), 'info'), badge(`id ${shown.id}`), badge(`compatibility ${compatibilityLevel}`)),
-    shown.references?.length ? section('References', table(referenceColumns, shown.references)) : undefined,
-    viewer('Schema', shown.schema),
-  );
+  let previous = '';
+  page.poll(5000, async () => {
+    /** @type {SchemaVersion} */
+    const shown = await get(page, path`/subjects/${name}/versions/${page.parameter('version') || 'latest'}`);
+    /** @type {[number[], { compatibilityLevel: string }]} */
+    const [versions, { compatibilityLevel }] = await Promise.all([
+      get(page, path`/subjects/${name}/versions`),
+      get(page, path`/config/${name}`, { defaultToGlobal: 'true' }),
+    ]);
+    const state = JSON.stringify([shown, versions, compatibilityLevel]);
+    if (state === previous) return; // Drawing it again would close "Show all".
+    previous = state;
+    const links = versions.toReversed().map((version) => h('a', { href: href('subject', { name, version }), 'aria-current': version === shown.version && 'page' }, `Version ${version}`));
+    page.show(
+      h('nav', { class: 'tabs versions', 'aria-label': 'Versions' }, links),
+      h('div', { class: 'row' }, badge(formatOf(shown), 'info'), badge(`id ${shown.id}`), badge(`compatibility ${compatibilityLevel}`)),
+      shown.references?.length ? section('References', table(referenceColumns, shown.references)) : undefined,
+      viewer('Schema', shown.schema),
+    );
+  });
 }

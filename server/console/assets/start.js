@@ -1,5 +1,7 @@
 // Turns the places in a topic that people type into parameters. The node parses the times.
 
+import { zoneAt } from './format.js';
+
 export const timeExamples = '15m, 2026-11-22 10:00';
 
 // A longer text is no time, and might not fit into a URL.
@@ -15,9 +17,7 @@ export function localTime(text) {
   const clock = /\d\d:\d\d/.exec(text)?.[0] ?? '00:00';
   const day = /^(\d{4})\D?(\d\d?)\D?(\d\d?)/.exec(text)?.slice(1).map((part) => part.padStart(2, '0')).join('-');
   const near = (day && Date.parse(`${day}T${clock}`)) || (/\d{4}/.test(text) && Date.parse(text)) || Date.now();
-  const minutes = -new Date(near).getTimezoneOffset();
-  const zone = (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
-  return { time: text.slice(0, maxTimeLength), zone };
+  return { time: text.slice(0, maxTimeLength), zone: zoneAt(new Date(near)) };
 }
 
 /**

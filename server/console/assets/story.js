@@ -6,7 +6,8 @@ import { h, patch, show } from './dom.js';
 import { count, duration, localTime, plural, shorten } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, progress } from './parts.js';
-import { expandable, headerOf, storedContents, transactionBadge } from './record.js';
+import { absenceOf, expandable, headerOf, storedContents, transactionBadge } from './record.js';
+import { ShownRecords } from './shown.js';
 import { button, field, form, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -22,6 +23,7 @@ import { button, field, form, notice } from './widgets.js';
  */
 
 const stepsPerSearch = 300;
+const clip = 512;
 
 /** @param {string} id */
 export function storyForm(id) {
@@ -41,6 +43,23 @@ export function storyView(page) {
   /** @type {StoryPage | undefined} */
   let last;
   let scanned = 0;
+  const shown = new ShownRecords(page, clip);
+
+  /**
+   * Adds a step, which is replaced if its record is erased.
+   * @param {StoryRecord} record
+   */
+  function add(record) {
+    const { topic, revision } = record;
+    const step = stepOf(page, record);
+    steps.push(step);
+    shown.add({ topic, revision, record, row: step.row, replace(stored) {
+      if (stored) Object.assign(step, stepOf(page, { ...stored, topic, revision }));
+      else steps.splice(steps.indexOf(step), 1);
+      show(timeline, draw(order(steps)));
+      return step.row;
+    } });
+  }
 
   async function search() {
     const cancel = new AbortController();
@@ -49,17 +68,18 @@ export function storyView(page) {
       for (const enough = steps.length + stepsPerSearch; (!last || last.next) && steps.length < enough; ) {
         const done = last?.topics ? 1 - last.topicsLeft / last.topics : undefined;
         patch(status, progress(`Searched ${plural(scanned, 'record')}`, done, () => cancel.abort()));
-        const query = { id, after: last?.next, clip: 512 };
+        const query = { id, after: last?.next, clip };
         /** @type {StoryPage} */
         const found = await persist(signal, page.report, () => get('/story', query, signal));
         [last, scanned] = [found, scanned + found.scanned];
-        steps.push(...found.records.map((record) => stepOf(page, record)));
+        found.records.forEach(add);
         if (found.records.length > 0) show(timeline, draw(order(steps)));
       }
     } catch (error) {
       if (!signal.aborted) page.report(error);
     }
     show(status, result());
+    if (last && !last.next && steps.length === 0) page.searchTrimmed('id');
   }
 
   function result() {
@@ -85,7 +105,7 @@ function stepOf(page, record) {
   const summary = [
     h('b', {}, title),
     h('span', { class: 'topic' }, shorten(record.topic, 60)),
-    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', 'tombstone')),
+    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', absenceOf(record))),
   ];
   return { record, title, at: Date.parse(record.time ?? '') || 0, row: expandable(summary, () => storedContents(page, record.topic, record)) };
 }

@@ -1,16 +1,16 @@
 // One stream: its events, newest first, with new ones as they are appended.
 
-import { path, persist, urlOf } from './api.js';
+import { path, urlOf } from './api.js';
 import { h, patch, show } from './dom.js';
 import { shorten } from './format.js';
-import { decodedParts, decodeEvent } from './decoded.js';
 import { link } from './page.js';
 import { emptyState } from './parts.js';
-import { contents, expandable, timeCell, withHeadings } from './record.js';
+import { expandable, storedContents, timeCell, withHeadings } from './record.js';
 import { Problem, request } from './request.js';
 import { decode, preview } from './value.js';
 import { badge, moreButton } from './widgets.js';
 
+/** @import { Query } from './api.js' */
 /** @import { Page } from './page.js' */
 /** @import { StreamEvent } from './types.js' */
 
@@ -35,18 +35,21 @@ export function streamView(page) {
   page.show(withHeadings(['Time', 'Version', 'Type', 'Data'], list), footer);
   // The newest version in the list, and the topic and history in which it was counted.
   let [version, origin] = [-1, ''];
+  /** @param {StreamEvent} event */
+  const rowOf = (event) => eventRow(page, topic, event);
+  /** @param {Query} query Only an event's record has its data exactly as it is stored. */
+  const read = (query) => request(urlOf(route, query), { signal: page.signal, headers: { Prefer: 'records' } });
 
   /**
    * Adds older events, and returns the stream's version.
    * @param {number | 'end'} from
    */
   async function loadOlder(from) {
-    const url = urlOf(route, { direction: 'backward', from, limit: pageSize });
-    const response = await persist(page.signal, page.report, () => request(url, { signal: page.signal }));
+    const response = await read({ direction: 'backward', from, limit: pageSize });
     /** @type {StreamEvent[]} */
-    const events = parseExactly(await response.text());
+    const events = await response.json();
     if (from === 'end') origin = originOf(response);
-    list.append(...events.map(eventRow));
+    list.append(...events.map(rowOf));
     offerOlder(Number(events.at(-1)?.sequence ?? 0), Number(response.headers.get('Stream-Start')));
     return Number(response.headers.get('Stream-Version'));
   }
@@ -54,7 +57,7 @@ export function streamView(page) {
   /** @type {(oldest: number, start: number) => void} */
   function offerOlder(oldest, start) {
     const truncated = start > 0 && h('small', {}, `The events before version ${start} are truncated.`);
-    show(footer, oldest > start ? moreButton(() => loadOlder(oldest - 1).catch(page.report)) : truncated);
+    show(footer, oldest > start ? moreButton(() => loadOlder(oldest - 1).then(() => page.report(undefined), page.report)) : truncated);
   }
 
   /** Replaces the list with the newest events. */
@@ -70,10 +73,12 @@ export function streamView(page) {
 
   /** Adds the new events, and reports whether they continue the list. */
   async function loadNewer() {
-    const response = await request(urlOf(route, { from: version + 1, limit: maxRows }), { signal: page.signal });
+    const response = await read({ from: version + 1, limit: maxRows });
+    // A truncation or an erasure hides events that the list may have.
+    if (Number(list.lastElementChild?.getAttribute('data-version')) < Number(response.headers.get('Stream-Start'))) return false;
     if (originOf(response) !== origin || Number(response.headers.get('Stream-Version')) > version + maxRows) return false;
-    for (const event of parseExactly(await response.text())) {
-      list.prepend(eventRow(event));
+    for (const event of /** @type {StreamEvent[]} */ (await response.json())) {
+      list.prepend(rowOf(event));
       version = Number(event.sequence);
       if (list.childElementCount > maxRows) {
         list.lastElementChild?.remove();
@@ -89,8 +94,8 @@ export function streamView(page) {
       setTitle(true);
     } catch (error) {
       setTitle(false);
-      if (error instanceof Problem && [404, 410].includes(error.status)) version = -1;
-      throw error;
+      if (!(error instanceof Problem && [404, 410].includes(error.status))) throw error;
+      await restart();
     }
   });
 }
@@ -104,31 +109,17 @@ function originOf(response) {
 }
 
 /**
- * Parses JSON so that JSON.stringify writes its numbers as they were, in browsers that can.
- * @param {string} text
+ * @param {Page} page
+ * @param {string} topic
+ * @param {StreamEvent} event
  */
-function parseExactly(text) {
-  const { rawJSON } = /** @type {{ rawJSON?: (text: string) => unknown }} */ (JSON);
-  /** @type {(name: string, value: unknown, context?: { source: string }) => unknown} */
-  const keep = (_, value, context) => (rawJSON && context && typeof value === 'number' ? rawJSON(context.source) : value);
-  return JSON.parse(text, keep);
-}
-
-/** @param {StreamEvent} event */
-function eventRow({ data, data_base64: valueBase64, ...attributes }) {
-  /** @param {unknown} value */
-  const textOf = (value) => (typeof value === 'string' ? value : JSON.stringify(value));
-  const value = data === undefined ? null : textOf(data);
-  const headers = Object.entries(attributes).map(([name, attribute]) => ({ name, value: textOf(attribute) }));
+function eventRow(page, topic, { '@record': record, time, sequence, type }) {
   const row = expandable([
-    timeCell(attributes.time),
-    h('span', { class: 'position' }, `version ${attributes.sequence}`),
-    h('span', { class: 'key' }, shorten(attributes.type ?? '')),
-    h('span', { class: 'preview' }, preview(decode(value, valueBase64), 'no data')),
-  ], async () => [
-    ...decodedParts({ valueDecoded: await decodeEvent(valueBase64, attributes.offset) }),
-    ...contents({ value: value ?? '', valueBase64, headers }),
-  ]);
-  row.dataset.version = attributes.sequence;
+    timeCell(time),
+    h('span', { class: 'position' }, `version ${sequence}`),
+    h('span', { class: 'key' }, shorten(type ?? '')),
+    h('span', { class: 'preview' }, preview(decode(record.value, record.valueBase64), 'no data')),
+  ], () => storedContents(page, topic, record, true)); // Only a read of records decodes a value with its schema.
+  row.dataset.version = sequence;
   return row;
 }

@@ -1,13 +1,13 @@
 // The streams of an event store.
 
 import { get, path } from './api.js';
-import { h, show } from './dom.js';
+import { h, patch, show } from './dom.js';
 import { count } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState } from './parts.js';
 import { storyForm } from './story.js';
 import { listTopics } from './topics.js';
-import { field, form, moreButton, section, select, table } from './widgets.js';
+import { button, field, form, section, select, table } from './widgets.js';
 
 /** @import { Page } from './page.js' */
 /** @import { Stream } from './types.js' */
@@ -30,20 +30,34 @@ export async function streamsView(page) {
   const list = h('div', { class: 'stack tight' });
   show(content, form('card toolbar', search, field('Topic', choice), field('Key starts with', prefix), h('button', {}, 'List')), list);
 
-  /** @type {Stream[]} */
-  const streams = [];
-  /** @param {string} after */
-  const load = async (after) => {
-    /** @type {{ streams: Stream[], next?: string }} */
-    const { streams: more, next } = await get(path`/topics/${topic}/streams`, { prefix: page.parameter('prefix'), after }, page.signal);
-    streams.push(...more);
-    const command = `stela stream append ${topic} order-1 --type order.placed --data '{"total":12900}'`;
+  const command = `stela stream append ${topic} order-1 --type order.placed --data '{"total":12900}'`;
+  let pages = 0;
+  /** @param {AbortSignal} signal */
+  const refresh = async (signal) => {
+    /** @type {Stream[]} */
+    const streams = [];
+    let [after, wanted] = ['', pages];
+    do {
+      /** @type {{ streams: Stream[], next?: string }} */
+      const found = await get(path`/topics/${topic}/streams`, { prefix: page.parameter('prefix'), after }, signal);
+      streams.push(...found.streams);
+      after = found.next ?? '';
+    } while (after && --wanted > 0);
+    if (streams.length === 0 && page.searchTrimmed('prefix')) return;
     const none = page.parameter('prefix') ? emptyState('No key starts with this.') : emptyState('The topic has no streams. Append an event:', command);
-    show(list, streams.length === 0 ? none : table([
+    patch(list, streams.length === 0 ? none : table([
       { title: 'Key', cell: (s) => link('stream', s.keyBase64 ? { topic, key64: s.keyBase64 } : { topic, key: s.key }, s.key) },
       { title: 'Version', numeric: true, cell: (s) => count(s.version) },
       { title: '', numeric: true, cell: (s) => !s.keyBase64 && s.key !== '' && link('story', { id: s.key }, 'Story') },
-    ], streams), next && h('div', {}, moreButton(() => load(next).catch(page.report))));
+    ], streams), after && h('div', {}, button('Load more', loadMore)));
   };
-  await load('');
+  let polling = new AbortController();
+  function loadMore() {
+    pages++;
+    polling.abort();
+    polling = new AbortController();
+    const signal = AbortSignal.any([page.signal, polling.signal]);
+    page.poll(5000, () => refresh(signal), signal);
+  }
+  loadMore();
 }

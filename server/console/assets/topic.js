@@ -1,18 +1,20 @@
 // One topic: its messages, partitions and configs.
 
 import { change, get, path } from './api.js';
+import { configsTab } from './configs.js';
 import { openDialog } from './dialog.js';
-import { h, show } from './dom.js';
+import { h } from './dom.js';
 import { count, plural, shorten } from './format.js';
 import { messagesTab } from './messages.js';
 import { href, link, navigate, reload } from './page.js';
-import { emptyState, listing, tabs } from './parts.js';
+import { listing, tabs } from './parts.js';
 import { produce } from './produce.js';
-import { changeNotice, recordCount, replicasCheck, topicBadges, topicSize } from './topics.js';
+import { startOver } from './shown.js';
+import { changeNotice, recordCount, topicBadges, topicSize } from './topics.js';
 import { badge, button, field, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
-/** @import { Partition, Queue, QueueSummary, Setting, Topic } from './types.js' */
+/** @import { Partition, Queue, QueueSummary, Topic } from './types.js' */
 /** @import { Column } from './widgets.js' */
 /** @typedef {{ element: Node, update?: (topic: Topic) => void }} Tab */
 
@@ -24,9 +26,15 @@ export function topicView(page) {
   page.setTitle(name, { parent });
   /** @type {Tab | undefined} */
   let tab;
+  let id = '';
   page.poll(3000, async () => {
     /** @type {Topic} */
     const topic = await get(path`/topics/${name}`, {}, page.signal);
+    if (id && id !== topic.id) {
+      startOver(name);
+      return;
+    }
+    id = topic.id;
     const { summary } = topic;
     const facts = `${plural(summary.partitions, 'partition')} · ${recordCount(summary)} record${summary.records === 1 ? '' : 's'} · ${topicSize(summary)}`;
     page.setTitle(name, {
@@ -48,16 +56,17 @@ export function topicView(page) {
 /**
  * Says what each queue would lose with a topic.
  * @param {string} topic
+ * @param {AbortSignal} signal
  */
-async function queueLosses(topic) {
+async function queueLosses(topic, signal) {
   /** @type {{ queues: QueueSummary[] }} */
-  const { queues } = await get('/queues');
+  const { queues } = await get('/queues', {}, signal);
   const texts = [];
   for (const { name, topics, deadLetterTopic, deadLetters } of queues) {
     if (deadLetterTopic === topic && deadLetters > 0) texts.push(`The queue ${shorten(name)} loses ${plural(deadLetters, 'dead letter')}.`);
     if (!topics.includes(topic)) continue;
     /** @type {Queue} */
-    const { partitions } = await get(path`/queues/${name}`);
+    const { partitions } = await get(path`/queues/${name}`, {}, signal);
     const backlog = partitions.filter((p) => p.topic === topic).reduce((sum, p) => sum + p.backlog, 0);
     if (backlog > 0) texts.push(`The queue ${shorten(name)} loses ${plural(backlog, 'unsettled message')}.`);
   }
@@ -65,15 +74,16 @@ async function queueLosses(topic) {
 }
 
 /** @param {Topic} topic */
-function deleteTopic({ name, summary }) {
-  const losses = h('div');
-  queueLosses(name).then(
-    (texts) => show(losses, ...texts.map((text) => notice('warn', text))),
-    () => show(losses, notice('warn', 'The unsettled messages of its queues could not be counted.')),
-  );
+function deleteTopic({ name }) {
   openDialog({
     title: `Delete ${name}`,
-    content: [h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. Queues lose the messages and dead letters in it. It cannot be undone.`), losses],
+    content: h('p', {}, 'This deletes the topic, its records and the offsets of its groups. Queues lose the messages and dead letters in it. It cannot be undone.'),
+    async preview(signal) {
+      /** @type {Topic} */
+      const { summary } = await get(path`/topics/${name}`, {}, signal);
+      const losses = await queueLosses(name, signal).catch(() => ['The unsettled messages of its queues could not be counted.']);
+      return { content: [h('p', {}, `The topic has ${plural(summary.records, 'record')}.`), ...losses.map((text) => notice('warn', text))] };
+    },
     confirm: name,
     action: 'Delete topic',
     async submit() {
@@ -118,52 +128,5 @@ function addPartitions({ name, partitions }) {
     confirm: name,
     action: 'Add partitions',
     submit: async () => reload(changeNotice('The partitions are added.', await change('PATCH', path`/topics/${name}`, { partitions: Number(total.value) }))),
-  });
-}
-
-/**
- * @param {Page} page
- * @param {Topic} topic
- * @returns {Tab}
- */
-function configsTab(page, topic) {
-  /** @type {Column<Setting>[]} */
-  const columns = [
-    { title: 'Config', cell: (s) => [h('code', {}, s.name), h('div', { class: 'muted minor' }, s.documentation)] },
-    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, h('code', {}, shorten(s.value ?? '')), ' ', s.set ? badge('set', 'info') : s.inherited && badge('inherited', 'info')) },
-  ];
-  if (page.mayChange(topic, 'AlterConfigs')) {
-    const edit = (/** @type {Setting} */ s) => h('button', { class: 'small', 'aria-label': `Edit ${s.name}`, onclick: () => editConfig(topic, s) }, 'Edit');
-    columns.push({ title: '', numeric: true, cell: (s) => !s.readOnly && edit(s) });
-  }
-  const list = listing(page, columns, {
-    empty: emptyState("A topic's configs need the permission DescribeConfigs on it."),
-    search: { label: 'Filter configs', textOf: (s) => s.name },
-  });
-  return { element: list.element, update: ({ settings }) => list.update(settings.sort((a, b) => Number(b.set) - Number(a.set) || Number(!a.inherited) - Number(!b.inherited))) };
-}
-
-/**
- * @param {Topic} topic
- * @param {Setting} setting
- */
-function editConfig({ name, partitions }, setting) {
-  const checkReplicas = replicasCheck(() => Promise.resolve(partitions[0]?.replicas.length ?? Infinity));
-  const value = h('input', { value: setting.value ?? '', spellcheck: 'false' });
-  const useDefault = h('input', { type: 'checkbox' });
-  useDefault.onchange = () => (value.disabled = useDefault.checked);
-  const isDestructive = /retention|cleanup|compaction/.test(setting.name);
-  const warning = h('div');
-  if (isDestructive) show(warning, notice('warn', 'This config can delete records.'));
-  openDialog({
-    title: `Change ${setting.name}`,
-    content: [field('Value', value, setting.documentation), setting.set && h('label', { class: 'row' }, useDefault, 'Use the default'), warning],
-    confirm: isDestructive ? name : undefined,
-    action: 'Save',
-    async submit() {
-      const configs = { [setting.name]: useDefault.checked ? null : value.value.trim() };
-      await checkReplicas(configs);
-      reload(changeNotice(`${setting.name} is changed.`, await change('PATCH', path`/topics/${name}`, { configs })));
-    },
   });
 }

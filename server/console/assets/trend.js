@@ -7,27 +7,40 @@ import { badge } from './widgets.js';
 
 /** @import { Point } from './chart.js' */
 
+/**
+ * A Lane is the progress in one partition.
+ * @typedef {object} Lane
+ * @property {number} done grows with the work, as a committed offset does
+ * @property {number} lag
+ * @property {number} age of the oldest unread record in milliseconds, or -1 if nothing waits
+ */
+/** @typedef {Lane & { at: number }} Sample */
+
 const maxPoints = 60;
-// Consumers commit every five seconds by default, so a shorter history would mistake a tooth of that
-// saw for the trend.
-const minSpan = 6000;
+// Consumers commit every five seconds by default, so their lag is a saw with teeth of that width.
+const commitInterval = 5000;
+// An offset that stands still for this long has missed a commit, whenever the page has looked.
+const missedCommit = 8000;
+// A consumer keeps up while no record waits for longer.
+const acceptableWait = 3 * commitInterval;
 
 export class Trends {
   /** @type {Map<string, Point[]>} */
   #histories = new Map();
-  /** @type {Map<string, Point[][]>} The history of each partition of a lag, since it last had none. */
-  #partitions = new Map();
+  /** @type {Map<string, Sample[][]>} The history of each lane of a lag. */
+  #lanes = new Map();
 
-  /** @param {[name: string, lag: number, partitions?: number[]][]} lags A lag of -1 is unknown. */
+  /** @param {[name: string, lag: number, lanes?: Lane[]][]} lags A lag of -1 is unknown. */
   record(lags) {
     const at = Date.now();
     const known = lags.filter(([, lag]) => lag >= 0);
-    this.#histories = new Map(known.map(([name, lag]) => [name, [...this.points(name).slice(1 - maxPoints), [at, lag]]]));
-    this.#partitions = new Map(known.map(([name, , partitions = []]) => {
-      const before = this.#partitions.get(name);
-      const kept = before?.length === partitions.length ? before : [];
-      return [name, partitions.map((lag, i) => (lag > 0 ? [...(kept[i] ?? []).slice(1 - maxPoints), [at, lag]] : []))];
+    this.#lanes = new Map(known.map(([name, , lanes = []]) => {
+      const before = this.#lanes.get(name);
+      // A lag of 0 may come without lanes, and is still evidence that each of them was done.
+      const idle = before?.length === 0 ? this.points(name).slice(-1).map(([at]) => ({ at, done: -1, lag: 0, age: -1 })) : [];
+      return [name, lanes.map((lane, i) => [...((before?.length === lanes.length && before[i]) || idle).slice(1 - maxPoints), { ...lane, at }])];
     }));
+    this.#histories = new Map(known.map(([name, lag]) => [name, [...this.points(name).slice(1 - maxPoints), [at, lag]]]));
   }
 
   /** @param {string} name */
@@ -41,46 +54,50 @@ export class Trends {
   }
 
   /**
-   * Says when the lag reaches 0 if it keeps its course. The slowest partition decides that.
+   * Says how the consumers are doing. The worst partition decides that.
    * @param {string} name
    */
   outlook(name) {
-    const points = this.points(name);
-    const [first, last] = [points[0], points.at(-1)];
-    if (!first || !last) return '';
-    if (last[1] === 0) return badge('caught up', 'good');
-    if (last[0] - first[0] < minSpan) return h('span', { class: 'muted' }, 'measuring…');
-    const slope = slopeOf(points);
-    if (Math.abs(slope) * (last[0] - first[0]) < 1) return badge('steady lag');
-    if (slope > 0) return badge('falling behind', 'warn');
-    const times = (this.#partitions.get(name) ?? []).filter((partition) => spanOf(partition) >= minSpan).map(timeLeft);
-    const stuck = times.filter((time) => time === Infinity).length;
-    if (stuck > 0) return badge(`not in ${plural(stuck, 'partition')}`, 'warn');
-    return badge(`in ${duration(Math.max(1000, timeLeft(points), ...times))}`, 'info');
+    const lag = this.points(name).at(-1)?.[1];
+    if (lag === undefined) return '';
+    const lanes = this.#lanes.get(name) ?? [];
+    const verdicts = lanes.map(judge);
+    if (lag === 0 || verdicts.every(({ state }) => state === 'idle')) return badge('caught up', 'good');
+    for (const state of /** @type {const} */ (['stuck', 'falling', 'unknown', 'steady', 'gaining'])) {
+      const found = verdicts.filter((verdict) => verdict.state === state);
+      if (found.length === 0) continue;
+      const time = duration(Math.max(1000, ...found.map((verdict) => verdict.ms)));
+      if (state === 'stuck') return h('span', {}, badge(lanes.length > 1 ? `stuck in ${plural(found.length, 'partition')}` : 'stuck', 'bad'), ' ', h('span', { class: 'muted' }, `oldest ${time}`));
+      if (state === 'falling') return badge('falling behind', 'warn');
+      if (state === 'unknown') return h('span', { class: 'muted' }, 'measuring…');
+      return state === 'steady' ? badge(`${time} behind`, 'warn') : badge(`in ${time}`, 'info');
+    }
+    return badge('keeping up', 'good');
   }
 }
 
-/** @param {Point[]} points */
-function spanOf(points) {
-  return (points.at(-1)?.[0] ?? 0) - (points[0]?.[0] ?? 0);
-}
-
 /**
- * Returns the milliseconds until a lag reaches 0, or Infinity if it is not shrinking.
- * @param {Point[]} points
+ * Returns the state of a lane, with the time until it catches up if it is gaining, and otherwise with its wait.
+ * @param {Sample[]} samples
+ * @returns {{ state: 'idle' | 'keeping' | 'stuck' | 'falling' | 'unknown' | 'steady' | 'gaining', ms: number }}
  */
-function timeLeft(points) {
-  const slope = slopeOf(points);
-  return slope * spanOf(points) > -1 ? Infinity : (points.at(-1)?.[1] ?? 0) / -slope;
-}
-
-/**
- * Returns the slope of the least-squares line through points.
- * @param {Point[]} points
- */
-function slopeOf(points) {
-  /** @param {(point: Point) => number} valueOf */
-  const mean = (valueOf) => points.reduce((sum, point) => sum + valueOf(point), 0) / points.length;
-  const [meanTime, meanLag] = [mean(([at]) => at), mean(([, lag]) => lag)];
-  return mean(([at, lag]) => (at - meanTime) * (lag - meanLag)) / mean(([at]) => (at - meanTime) ** 2);
+function judge(samples) {
+  const now = samples.at(-1);
+  if (!now || now.age < 0) return { state: 'idle', ms: 0 };
+  // The page has seen these records wait itself, which also counts if they have no timestamps.
+  const waiting = samples.slice(samples.findLastIndex((s) => s.age < 0 || s.done + s.lag <= now.done) + 1);
+  const seenWait = now.at - (waiting[0]?.at ?? now.at);
+  const ms = Math.max(now.age, seenWait);
+  const still = now.at - (waiting.find((s) => s.done === now.done)?.at ?? now.at);
+  if (still >= missedCommit && ms >= acceptableWait) return { state: 'stuck', ms };
+  // Only the looks that follow a commit show the lag at the bottom of the saw.
+  const commits = samples.filter((s, i) => i > 0 && s.done > (samples[i - 1]?.done ?? Infinity));
+  const wasDone = waiting.length < samples.length;
+  if (wasDone ? seenWait < acceptableWait : commits.length > 0 && ms < acceptableWait) return { state: 'keeping', ms };
+  const [first, last] = [commits[0], commits.at(-1)];
+  if (!first || !last || last.at - first.at < commitInterval) return { state: 'unknown', ms };
+  const [span, change] = [last.at - first.at, last.lag - first.lag];
+  const tooth = ((last.done - first.done + change) * commitInterval) / span;
+  if (change < -tooth) return { state: 'gaining', ms: (now.lag * span) / -change };
+  return { state: change > tooth ? 'falling' : 'steady', ms };
 }

@@ -73,7 +73,14 @@ export interface Partition {
   nextOffset: number;
 }
 
+export interface Loss {
+  config: 'retention.ms' | 'retention.bytes' | 'cleanup.policy';
+  limit?: number;
+  records: number;
+}
+
 export interface Topic {
+  id: string;
   name: string;
   summary: TopicSummary;
   partitions: Partition[];
@@ -119,6 +126,7 @@ export interface RecordsPage {
   records: StoredRecord[];
   start: string;
   next: string;
+  revision: string;
   scanned: number;
   remaining: number;
   undecoded?: string;
@@ -128,6 +136,7 @@ export interface RecordsPage {
 
 export interface StoryRecord extends StoredRecord {
   topic: string;
+  revision: string;
 }
 
 export interface StoryPage {
@@ -149,9 +158,7 @@ export interface StreamEvent {
   sequence: string;
   type?: string;
   time?: string;
-  data?: unknown;
-  data_base64?: string;
-  [attribute: string]: unknown;
+  '@record': StoredRecord;
 }
 
 export interface Span {
@@ -168,11 +175,14 @@ export interface GroupSummary {
   topics?: string[];
   lag?: number;
   lags?: number[];
+  offsets?: number[];
+  oldestAgesMs?: number[];
 }
 
 export interface GroupPartition extends Span {
   offset: number;
   lag: number;
+  oldestAgeMs: number;
   member?: string;
 }
 

@@ -2,6 +2,7 @@
 
 import { h, patch, show } from './dom.js';
 import { count, duration, plural, shorten } from './format.js';
+import { Freshness } from './freshness.js';
 import { poll, Problem, request } from './request.js';
 import { badge, button, errorNotice, notice, table } from './widgets.js';
 
@@ -39,7 +40,7 @@ export function watchServices() {
     const own = (rebuilding = new AbortController());
     const path = `v1/services/${encodeURIComponent(service)}/rebuild?${new URLSearchParams({ address })}`;
     try {
-      await request(path, { method: 'POST' });
+      await request(path, { method: 'POST' }, 'The rebuild may have started.');
     } catch (error) {
       show(progress, errorNotice(error));
       return;
@@ -67,9 +68,9 @@ export function watchServices() {
     ], services));
   }
 
-  void poll(1000, new AbortController().signal, refresh, (error) => {
-    if (error instanceof Problem && error.status === 403) patch(trouble, h('p', { class: 'muted' }, 'To see the services, you need Describe on the cluster.'));
-    else if (error !== undefined) patch(trouble, errorNotice(error));
+  const freshness = new Freshness([trouble, list], (error, age) => {
+    return error instanceof Problem && error.status === 403 ? h('p', { class: 'muted' }, 'To see the services, you need Describe on the cluster.') : errorNotice(error, age);
   });
-  return h('div', { class: 'stack tight' }, trouble, list, progress);
+  void freshness.poll(1000, new AbortController().signal, refresh);
+  return h('div', { class: 'stack tight' }, freshness.element, trouble, list, progress);
 }
