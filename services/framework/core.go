@@ -122,12 +122,15 @@ type Draft struct {
 	Events   []client.Event
 	Rejected []state.RejectedInput // inputs that lead to no events
 	Verdicts []Verdict             // one per input, in order
+	// Backfilled is the number of events that are those of backfills. They precede the events of the inputs.
+	Backfilled int
 
 	// Asides is Rejected.
 	//
 	// Deprecated: use Rejected.
 	Asides []state.RejectedInput
 
+	backfills  takenBackfills
 	watermarks progress.Watermarks // that hold once the draft stands; its last event has them
 	causes     []state.Cause       // of its events
 }
@@ -171,11 +174,18 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		return Draft{}, fmt.Errorf("%s: %s: %w", c.definition.Name, stream, ErrParked)
 	}
 	version := c.version(tx, c.definition.Topic, stream)
+	backfills := c.pendingBackfills(tx, stream)
+	if len(backfills) > 0 {
+		inputs = slices.Concat(backfills, inputs)
+	}
 	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
 	draft.watermarks = c.ledger.Unwritten(stream, draft.Expected)
 	order := c.orderOf(tx, stream, now)
 	for i := range inputs {
 		in, seed := inputs[i].withRecorded().forStream(stream)
+		if i < len(backfills) { // Its id is the same in all streams.
+			seed = stream + "\x00" + seed
+		}
 		known := c.recognize(tx, stream, in)
 		cause, remembered := known.cause, known.remembered
 		if known.isRepeat || known.isReused || c.hasPassed(tx, &draft, in) {
@@ -248,6 +258,9 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		return Draft{}, fmt.Errorf("%s: %w: %w", c.definition.Name, errUndecidable, err)
 	} else if err != nil {
 		return Draft{}, fmt.Errorf("%s: decide: %w", c.definition.Name, err)
+	}
+	if err := c.finishBackfills(&draft, backfills, now); err != nil {
+		return Draft{}, err
 	}
 	if len(draft.Events) > 0 && len(draft.watermarks) > 0 {
 		last := &draft.Events[len(draft.Events)-1]

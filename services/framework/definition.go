@@ -66,6 +66,7 @@ type Definition struct {
 	divided  bool // see Entity.Divide
 	// outbox has the names of NewCall and NewTimer, and outboxTimers only the latter.
 	outbox, outboxTimers []*outboxName
+	backfills            []backfill
 
 	// build takes the place of the executable's hash, so that a test can play several builds.
 	build string

@@ -42,6 +42,7 @@ type Entity[S any] struct {
 	unordered  []string
 	tables     []string // the names of the Rows
 	outbox     outboxDeclarations[S]
+	backfills  []backfill
 	personal   personalTypes
 	starts     map[reaction]time.Time
 	rules      map[reaction]routing.Rule
@@ -186,6 +187,9 @@ func (c *Entity[S]) Definition() Definition {
 		}
 	}
 	c.outbox.addTo(&d)
+	for _, b := range c.backfills {
+		d.backfills, d.declared.Backfills = append(d.backfills, b), append(d.declared.Backfills, b.name)
+	}
 	return d
 }
 
@@ -216,7 +220,9 @@ func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) (err error) {
 			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)
 		}
 	}
-	c.rows.Update(tx, func(row *entityRow[S], _ bool) { c.folds[e.Type](Folder{tx, e.Stream}, &row.State, data.(named).value) }, e.Stream)
+	c.rows.Update(tx, func(row *entityRow[S], _ bool) {
+		c.folds[e.Type](Folder{tx, e.Stream, e.Time}, &row.State, data.(named).value)
+	}, e.Stream)
 	return nil
 }
 
@@ -242,6 +248,8 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 		c.beginOutbox(d, &in, n.value)
 	}
 	switch value := n.value.(type) {
+	case backfillHandler[S]:
+		return value.decide(d, row.State, in.ID)
 	case handler[S]:
 		return d.decision(value(d, row.State))
 	case callResponse:

@@ -99,8 +99,8 @@ func TestRowsAreErasedWithTheirStream(t *testing.T) {
 	bulbs := NewRows[int](c, "bulbs")
 	tx := newCore(t).Database().Begin()
 	defer tx.Discard()
-	bulbs.Put(Folder{tx, "a"}, "left", 40)
-	bulbs.Put(Folder{tx, "ab"}, "left", 60)
+	bulbs.Put(Folder{tx: tx, stream: "a"}, "left", 40)
+	bulbs.Put(Folder{tx: tx, stream: "ab"}, "left", 60)
 	c.Definition().Erase(tx, "lamps", "a")
 	_, kept := bulbs.Read(tx, "a", "left")
 	if other, _ := bulbs.Read(tx, "ab", "left"); kept || other != 60 {

@@ -52,6 +52,7 @@ type counts struct {
 	conflicts, duplicates     atomic.Int64
 	refusedTimers             atomic.Int64
 	replayed                  atomic.Int64 // events of streams that the instance does not hold
+	backfills                 atomic.Int64 // taken by streams
 	calls, callsFailed        atomic.Int64
 }
 

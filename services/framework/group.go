@@ -31,6 +31,8 @@ type groupMember struct {
 	inputs  *inputLoop
 	timers  *timers.Loop
 	workers []*worker
+
+	backfills *backfillLoop
 	// division is nil unless the entity is divided.
 	division *division
 
@@ -150,6 +152,9 @@ func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions 
 	g.owner.term.Store(t)
 	g.background.start(func() { g.inputs.releaseParked(g.ctx) })
 	wait.Go(func() { cancel(g.topics.awaitMissing(ctx)) })
+	if len(g.definition.backfills) > 0 {
+		wait.Go(func() { g.backfills.run(ctx, t) })
+	}
 	return g.owner.restartForCopies(ctx, g.inputs.run(ctx, t))
 }
 
@@ -216,6 +221,7 @@ func (g *groupMember) touch(records []client.Record) {
 	if len(g.core.timers) > 0 {
 		g.timers.Touch(records)
 	}
+	g.backfills.touch(records)
 	if len(g.workers) == 0 {
 		return
 	}

@@ -27,6 +27,8 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "stela_service_failing_timers", "Due timers whose handler failed in its last run.", status.FailingTimers)
 	m.Add("gauge", "stela_service_overdue_timer_seconds", "Time since the earliest timer that has not ended was due.", status.OverdueSeconds)
+	m.Add("gauge", "stela_service_pending_backfills", "Streams that have yet to take a backfill; -1 until they are counted.", status.PendingBackfills)
+	m.Add("gauge", "stela_service_failing_backfills", "Streams in which a backfill has failed.", status.FailingBackfills)
 	m.Add("gauge", "stela_service_lost_input_streams", "Streams that have decided on inputs which a restore or a recovery has lost.", status.LostInputStreams)
 	m.Add("gauge", "stela_service_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
 	m.Add("gauge", "stela_service_held_partitions", "Partitions of a divided entity on this instance's disk.", status.HeldPartitions)
@@ -45,6 +47,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 		{"stela_service_conflicts_total", "Appends rejected because the stream had another version.", s.counts.conflicts.Load()},
 		{"stela_service_duplicates_total", "Appends whose events were already in the log.", s.counts.duplicates.Load()},
 		{"stela_service_refused_timers_total", "Timers that ended because their handler returned Refuse.", s.counts.refusedTimers.Load()},
+		{"stela_service_backfills_total", "Backfills that streams have taken.", s.counts.backfills.Load()},
 		{"stela_service_calls_total", "External calls with an outcome.", s.counts.calls.Load()},
 		{"stela_service_calls_failed_total", "External calls without a result.", s.counts.callsFailed.Load()},
 	} {

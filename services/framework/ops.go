@@ -83,6 +83,10 @@ type Status struct {
 	FailingTimers int `json:"failingTimers"`
 	// OverdueSeconds is the time since the earliest of this instance's timers that have not ended was due, or 0.
 	OverdueSeconds float64 `json:"overdueSeconds"`
+	// PendingBackfills is the number of this instance's streams that have yet to take a Backfill, or -1 until it
+	// has counted them. FailingBackfills of them have failed to.
+	PendingBackfills int64 `json:"pendingBackfills"`
+	FailingBackfills int64 `json:"failingBackfills"`
 	// LostInputStreams is the number of streams that have decided on inputs which a restore or a recovery
 	// has lost. It covers the whole service, and is 0 again after ConfirmRestore.
 	LostInputStreams int `json:"lostInputStreams"`
@@ -101,6 +105,9 @@ func (s *Service) Status(ctx context.Context) Status {
 	status := Status{
 		Service: s.definition.Name, State: "ready", Address: s.config.Address,
 		Folded: s.counts.folded.Load(), Appended: s.counts.appended.Load(), Conflicts: s.counts.conflicts.Load(),
+	}
+	if len(s.definition.backfills) > 0 {
+		status.PendingBackfills = -1
 	}
 	s.mu.RLock()
 	current := s.session
@@ -139,6 +146,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		}
 	}
 	status.addTimers(current.member.timers, s.config.Now())
+	current.member.backfills.addTo(&status)
 	current.stranded.addTo(&status, s.config.Now())
 	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
 		status.addDetail("%s", *warning)

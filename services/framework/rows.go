@@ -3,6 +3,7 @@ package framework
 import (
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/services/state"
 )
@@ -16,7 +17,11 @@ type Rows[V any] struct{ table state.Table[V] }
 type Folder struct {
 	tx     *state.Tx
 	stream string
+	time   time.Time
 }
+
+// Time returns the time of the event in UTC, which is Decider.Now of the decision that has appended it.
+func (f Folder) Time() time.Time { return f.time }
 
 // NewRows declares rows of type V, which is stored as JSON.
 func NewRows[V, S any](c *Entity[S], name string) Rows[V] {

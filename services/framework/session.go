@@ -86,6 +86,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	for _, effect := range s.definition.Effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
+	member.backfills = &backfillLoop{env: e, queues: writer.queues}
 	folder.touch = member.touch
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {

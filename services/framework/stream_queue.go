@@ -381,8 +381,10 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	}
 	w.core.Confirm(&draft)
 	results := make([]Result, len(draft.Verdicts))
-	var rejected []state.RejectedInput
-	version := int64(draft.Expected)
+	rejected := w.reportBackfills(&draft)
+	version := int64(draft.Expected) + int64(draft.Backfilled)
+	appended.FirstVersion += int64(draft.Backfilled)
+	appended.FirstOffset += int64(draft.Backfilled)
 	for i, verdict := range draft.Verdicts {
 		version += int64(verdict.Events)
 		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal, Returned: verdict.Returned, version: version, keyReused: verdict.KeyReused}

@@ -186,6 +186,10 @@ func Alerts() []Alert {
 			"A handler of service {{ $labels.service }} has refused a timer, which has ended without starting a next one.", askService,
 		},
 		{
+			"StelaServiceBackfillFailing", "max by (job, service, instance) (stela_service_failing_backfills) > 0", "5m", false,
+			"A backfill of service {{ $labels.service }} fails in {{ $value }} streams on {{ $labels.instance }}.", askService,
+		},
+		{
 			// A topic that is retried changes between these states.
 			"StelaLinkStalled", `max by (job, topic) (stela_link_topic_state{state!~"copying|promoted"})`, "5m", true,
 			"The link does not copy topic {{ $labels.topic }}.", askLink,

@@ -70,6 +70,7 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaServiceTimersFailing", series{"stela_service_failing_timers" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceTimersOverdue", series{"stela_service_overdue_timer_seconds" + a: "0 90 150 0x7 0+60x10"}, "9m", "19m"},
 		{"StelaServiceTimersRefused", series{"stela_service_refused_timers_total" + a: "0x10 1x10"}, "9m", "14m"},
+		{"StelaServiceBackfillFailing", series{"stela_service_failing_backfills" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaLinkStalled", series{
 			`stela_link_topic_state{job="j",topic="t",state="copying"}`: "1x10 stale", `stela_link_topic_state{job="j",topic="t",state="stalled"}`: "_x11 1x2 stale",
 			`stela_link_topic_state{job="j",topic="t",state="stopped"}`: "_x14 1x9", `stela_link_topic_state{job="j",topic="u",state="promoted"}`: "1x23",

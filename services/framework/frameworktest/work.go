@@ -41,7 +41,7 @@ func (w *World) decide(i *instance, t *task) (commit func() bool) {
 	}
 	return func() bool {
 		verdict, version := draft.Verdicts[0], w.lengths[state.Stream{Topic: topic, Key: t.stream}]
-		if version != int64(draft.Expected)+1 || verdict.Duplicate {
+		if version != int64(draft.Expected)+1 || verdict.Duplicate && draft.Backfilled == 0 {
 			return false
 		}
 		core.Confirm(&draft)
@@ -55,7 +55,9 @@ func (w *World) decide(i *instance, t *task) (commit func() bool) {
 			results = []string{"refused: " + verdict.Refusal}
 		}
 		w.tell("%s %s: %s -> %s", i.name, t.stream, t.text, cmp.Or(strings.Join(results, ", "), "nothing"))
-		w.record(i.service, t, decision{offset: t.input.Offset, before: version, events: int64(len(records))})
+		if !verdict.Duplicate {
+			w.record(i.service, t, decision{offset: t.input.Offset, before: version + int64(draft.Backfilled), events: int64(verdict.Events)})
+		}
 		if len(records) > 0 {
 			w.store(records...)
 		}
@@ -218,6 +220,7 @@ func (w *World) drain() {
 		for _, c := range w.backlog() {
 			moved = slices.Contains(w.backlogOf(c.duty), c) && w.readNext(c) || moved // A timer may have made its duty read it.
 		}
+		moved = moved || w.backfill()
 	}
 }
 

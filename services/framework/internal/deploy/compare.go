@@ -121,6 +121,7 @@ func (c *comparison) comparePast() {
 	}
 	c.compareEvents()
 	c.compareOutbox()
+	c.compareBackfills()
 	c.compareReads()
 	old, now := c.latest(), c.Release
 	switch reason := now.refoldReason(old); {

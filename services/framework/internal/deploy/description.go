@@ -40,6 +40,8 @@ type Description struct {
 	Repeats []string `json:"repeats,omitempty"`
 	// Outbox has the effects of NewCall and NewTimer, each with a text that changes with the type of its request or payload.
 	Outbox map[string]string `json:"outbox,omitempty"`
+	// Backfills are the names of the decisions that each existing stream takes once.
+	Backfills []string `json:"backfills,omitempty"`
 
 	// partial says that the release has recorded no description, so this one is pieced together.
 	partial bool

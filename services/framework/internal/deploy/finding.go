@@ -86,6 +86,8 @@ const (
 	Pending
 	// Unfit counts those of Pending whose request or payload does not fit the release's type.
 	Unfit
+	// Unfilled counts the streams that have yet to take the backfill whose name is in Effect.
+	Unfilled
 )
 
 // A Probe counts stored events of one type, or a Fact. For a reaction, the events are those that it has yet to read.

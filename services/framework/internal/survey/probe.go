@@ -77,7 +77,8 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 		inspection: n, topicID: retained.id, newest: map[string]client.Record{}, waiting: map[string]client.Offsets{},
 		decode: n.component.Decoder(topic),
 	}
-	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 || isAboutOutbox(p) })
+	facts := slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact == 0 || p.Fact == deploy.Unfilled || isAboutOutbox(p) })
+	backfills := newBackfillProbes(probes)
 	started := outboxProbes{fits: n.component.Fits, matches: map[string]map[string][]*deploy.Probe{}}
 	started.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return !isAboutOutbox(p) })
 	events.probes = slices.DeleteFunc(slices.Clone(probes), func(p *deploy.Probe) bool { return p.Fact != 0 })
@@ -94,7 +95,12 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 		one.start.Set(topic, int32(i), retained.start.Offset(topic, int32(i)))
 		one.end.Set(topic, int32(i), end)
 		read := func(visit func(*client.Record) error) error {
-			return n.scan(ctx, one, report, func(r *client.Record) error { events.visit(r); started.visit(r); return visit(r) })
+			return n.scan(ctx, one, report, func(r *client.Record) error {
+				events.visit(r)
+				started.visit(r)
+				backfills.visit(r)
+				return visit(r)
+			})
 		}
 		if len(facts) > 0 && end > 0 {
 			err = n.replay(one, read, facts)
@@ -105,6 +111,7 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 			return isPartial, err
 		}
 		started.count()
+		backfills.count()
 	}
 	for _, r := range events.newest {
 		events.match(&r, func(p *deploy.Probe) bool { return p.Newest && !events.isWaiting(p.Type, &r) })
