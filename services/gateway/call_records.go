@@ -10,34 +10,26 @@ import (
 const callRecord = "stela.call.started"
 
 // withoutCallRecords returns the events of one stream. An event that a call or a timer has led to names its key as the
-// cause. It gets the event that was the stream's newest after the start instead, so that every cause is in the history.
+// cause. It gets the event that the call or timer is there for instead, so that every cause is in the history.
 func withoutCallRecords(records []event.StoredEvent) (events []event.StoredEvent) {
-	causes := map[string]string{} // by key
-	for i, e := range records {
-		if e.Type != callRecord || e.Data != nil {
-			if cause := causes[e.Causation]; cause != "" {
-				e.Causation = cause
+	keys, reason := map[string]bool{}, ""
+	for _, e := range records {
+		if e.Type == callRecord && e.Data == nil {
+			var record struct{ Changes []struct{ Key string } }
+			_ = json.Unmarshal(e.Value, &record) // The events then keep their causes.
+			for _, change := range record.Changes {
+				keys[change.Key] = true
 			}
-			events = append(events, e)
 			continue
 		}
-		var newest string
-		if len(events) > 0 {
-			newest = events[len(events)-1].ID
+		if keys[e.Causation] && reason != "" {
+			e.Causation = reason
 		}
-		for _, next := range records[i+1:] {
-			if next.Causation != e.Causation || next.Data == nil { // It belongs to another decision.
-				break
-			}
-			newest = next.ID
+		switch e.Data.(type) {
+		case event.OrderPlaced, event.PaymentRequested, event.PaymentRefundRequested:
+			reason = e.ID
 		}
-		var record struct{ Changes []struct{ Op, Key string } }
-		_ = json.Unmarshal(e.Value, &record) // The events then keep their causes.
-		for _, change := range record.Changes {
-			if change.Op == "start" {
-				causes[change.Key] = newest
-			}
-		}
+		events = append(events, e)
 	}
 	return events
 }

@@ -30,6 +30,9 @@ type Order struct {
 	// Content is order.placed without the address, which no decision needs.
 	Content event.OrderPlaced `json:"content"`
 
+	// PlacedAt is the time from which the payment timeout counts.
+	PlacedAt time.Time `json:"placedAt,omitzero"`
+
 	Placed          bool `json:"placed,omitempty"`
 	Rejected        bool `json:"rejected,omitempty"`
 	CancelRequested bool `json:"cancelRequested,omitempty"`
@@ -59,9 +62,9 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	c.RouteByMember("orderId", event.OrderCommands, event.PaymentEvents, event.InventoryEvents, event.ShippingEvents)
 	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
 
-	framework.Event(c, "order.placed", func(o *Order, e event.OrderPlaced) {
+	framework.EventWithRows(c, "order.placed", func(f framework.Folder, o *Order, e event.OrderPlaced) {
 		e.ShipTo = nil
-		o.Placed, o.Content = true, e
+		o.Placed, o.PlacedAt, o.Content = true, f.Time(), e
 	})
 	framework.Event(c, "order.rejected", func(o *Order, e event.OrderRejected) {
 		o.TookID = e.Code == event.CodeIDTaken
@@ -89,6 +92,15 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	framework.OnForeign(c, event.OrderEvents, foreignStream, s.placeForeign)
 	framework.OnForeign(c, event.OrderCommands, foreignStream, s.placeForeign)
 	s.recordProgress(c)
+
+	// Up to version 0.7, the timeout followed from a condition. A service that has never had one needs none of this.
+	c.RetireTimer("unpaid")
+	framework.Backfill(c, "unpaid", func(d *framework.Decider, o Order) error {
+		if o.awaitsPayment() {
+			s.unpaid.Start(d, o.PlacedAt.Add(paymentTimeout), struct{}{})
+		}
+		return nil
+	})
 	return c
 }
 

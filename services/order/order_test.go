@@ -89,7 +89,7 @@ func TestSubmittedWithAnImpossibleID(t *testing.T) {
 }
 
 func TestAddressIsNotKept(t *testing.T) {
-	start(t).Given("1", event.OrderPlaced{ShipTo: json.RawMessage(`"home"`)}).ThenState("1", Order{Placed: true})
+	start(t).Given("1", event.OrderPlaced{ShipTo: json.RawMessage(`"home"`)}).ThenState("1", Order{Placed: true, PlacedAt: frameworktest.Start})
 }
 
 func TestRejectedOrderIsNotCancelled(t *testing.T) {
@@ -122,6 +122,13 @@ func TestPaymentTimeout(t *testing.T) {
 	test.WhenTimePasses(time.Minute-1).Then().
 		WhenTimePasses(1).Then(event.OrderCancelRequested{OrderID: "1", Reason: "payment_timeout"}, event.OrderCancelRequested{OrderID: "2", Reason: "payment_timeout"}).
 		WhenTimePasses(time.Hour).Then()
+}
+
+func TestTimeoutOfAStoredOrder(t *testing.T) {
+	start(t).Given("1", event.OrderPlaced{}).Given("paid", event.OrderPlaced{}, event.OrderPaid{}).Given("rejected", event.OrderRejected{}).
+		At(frameworktest.Start.Add(40*time.Second)).WhenBackfilled().Then().
+		ThenTimers("1", "unpaid", frameworktest.Start.Add(time.Minute)).ThenTimers("paid", "unpaid").ThenTimers("rejected", "unpaid").
+		WhenTimePasses(20 * time.Second).Then(event.OrderCancelRequested{OrderID: "1", Reason: "payment_timeout"})
 }
 
 // Each input is recorded once.

@@ -66,6 +66,10 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, p Payment, e event.ShipmentCancelled) error {
 		return s.refund(d, p, e)
 	})
+
+	// Up to version 0.7, the calls followed from a condition. A service that has never had one needs none of this.
+	c.RetireCall("psp")
+	framework.Backfill(c, "psp", s.resume)
 	return c
 }
 
@@ -108,6 +112,19 @@ func (s *service) startVoid(d *framework.Decider, p Payment) {
 	s.psp.Start(d, Request{Order: d.Stream(), Void: true, Captured: p.Captured && p.Charge.AmountMinor > 0})
 }
 
+// resume starts the call that a payment waits for after events of version 0.7. An instance of that version may have made
+// the call already, or still make it, but with the same key for the provider.
+func (s *service) resume(d *framework.Decider, p Payment) error {
+	switch {
+	case len(s.psp.Pending(d)) > 0:
+	case p.awaitsVoid():
+		s.startVoid(d, p)
+	case p.awaitsCharge():
+		s.startCharge(d, p.Charge)
+	}
+	return nil
+}
+
 func (p Payment) awaitsCharge() bool {
 	return p.Requested && !p.Captured && !p.Declined && !p.RefundRequested
 }
@@ -118,7 +135,7 @@ func (p Payment) awaitsVoid() bool { return p.RefundRequested && !p.Refunded }
 func (s *service) record(d *framework.Decider, p Payment, r Request, outcome Outcome) error {
 	// A charge may have raced with a refund, whose void gives it back. An instance of version 0.7 records outcomes too.
 	if r.Void && !p.awaitsVoid() || !r.Void && !p.awaitsCharge() {
-		return nil
+		return s.resume(d, p)
 	}
 	switch o := outcome.(type) {
 	case Voided:

@@ -139,3 +139,24 @@ func TestOvertakenOutcomes(t *testing.T) {
 	}
 	cancel(ordered(t, nil, payment.Voided{})).Given("1", event.PaymentRefunded{}).WhenCalled().Then().ThenCalls("1", "psp")
 }
+
+func TestCallsOfStoredPayments(t *testing.T) {
+	for name, c := range map[string]struct{ given, calls []any }{
+		"requested":           {[]any{requested}, []any{payment.Request{Order: "1", AmountMinor: 2000, Currency: "EUR", Method: "card"}}},
+		"captured":            {[]any{requested, captured}, nil},
+		"declined":            {[]any{requested, declined}, nil},
+		"given up":            {[]any{requested, declined, refund}, []any{payment.Request{Order: "1", Void: true}}},
+		"refund of a capture": {[]any{requested, captured, refund}, []any{payment.Request{Order: "1", Void: true, Captured: true}}},
+		"refunded":            {[]any{requested, refund, event.PaymentRefunded{}}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			frameworktest.For(t, service(t, nil, nil)).Given("1", c.given...).WhenBackfilled().Then().ThenCalls("1", "psp", c.calls...)
+		})
+	}
+}
+
+// An instance of version 0.7 requests a refund during a charge, and exits before it has made the call.
+func TestRefundOfAnOlderInstance(t *testing.T) {
+	ordered(t, charged, payment.Voided{AmountMinor: 2000}).Given("1", refund).
+		WhenCalled().Then().WhenCalled().Then(event.PaymentRefunded{OrderID: "1", AmountMinor: 2000})
+}
