@@ -3,7 +3,6 @@ package framework
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -15,34 +14,6 @@ import (
 // publishPeriod is the time between checkpoints in the log. A takeover reads the inputs of this
 // time again.
 const publishPeriod = time.Second
-
-// parkedPositions caches the sorted positions of the parked inputs.
-type parkedPositions struct {
-	mu      sync.Mutex // guards all below
-	changes int64
-	list    []state.RecordPosition
-}
-
-func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	changes := c.twice.changes.Load()
-	if changes == p.changes {
-		return p.list, nil
-	}
-	tx := c.database.Begin()
-	defer tx.Discard()
-	var list []state.RecordPosition
-	for parked := range allParked(tx, state.ParkedInputs) {
-		list = append(list, parked.RecordPosition)
-	}
-	if err := tx.Err(); err != nil {
-		return nil, err
-	}
-	slices.SortFunc(list, progress.Compare)
-	p.changes, p.list = changes, list
-	return list, nil
-}
 
 // logged returns a track's checkpoint in the log, and when it arrived.
 func (l *sharedLog) logged(t *term, of checkpoints.Track) (checkpoints.Checkpoint, time.Time) {
@@ -61,7 +32,7 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 	}
 	// An input is parked before the tracker passes it, so this order misses none.
 	read := t.inputs.Checkpoints()
-	parked, err := o.parkedInputs.of(o.core)
+	parked, err := o.core.lot.InputPositions()
 	if err != nil {
 		return err
 	}
@@ -119,5 +90,5 @@ func (o *ownership) handOver(t *term, queue state.Stream, p state.RecordPosition
 	if err := o.core.SaveCheckpoint(local, nil); err != nil {
 		return false, err
 	}
-	return true, o.core.unparkInputs(queue, []state.RecordPosition{p})
+	return true, o.core.lot.HandOver(queue, p)
 }

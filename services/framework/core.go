@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/internal/panics"
@@ -43,16 +44,11 @@ type Core struct {
 	topicTags map[string]string   // all tags of each input topic
 	ledger    *progress.Ledger    // shared with the cores of Scratch
 
-	removalMu    sync.Mutex   // guards the partitions that are being removed against Replay; comes before foldMu
-	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
-	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
-	dropped      atomic.Bool  // some events were dropped
-	anyErased    atomic.Bool  // erasedStreams may have rows
+	removalMu sync.Mutex  // guards the partitions that are being removed against Replay; comes before foldMu
+	foldMu    sync.Mutex  // guards writes of the domain rows, checkpoints and parked events
+	anyErased atomic.Bool // erasedStreams may have rows
 
-	inputsMu     sync.Mutex   // guards writes of the parked inputs
-	parkedInputs atomic.Int64 // number of parked inputs; written while holding inputsMu
-
-	twice parkedTwice
+	lot parking.Lot
 }
 
 // NewCore returns a core on a database, which it resets if it has another StateVersion.
@@ -80,19 +76,11 @@ func openCore(definition Definition, database *state.Database) *Core {
 	c.openErr = cmp.Or(c.checkBuild(), c.checkShape())
 	tx := database.Begin()
 	defer tx.Discard() // the next transaction reports the error again
-	c.parkedEvents.Store(tx.CountParked(state.ParkedEvents))
-	c.parkedInputs.Store(tx.CountParked(state.ParkedInputs))
-	c.dropped.Store(len(tx.Dropped()) > 0)
 	for range erasedStreams.Scan(tx) {
 		c.anyErased.Store(true)
 		break
 	}
-	for queue := range tx.ParkedStreams(state.ParkedInputs) {
-		for p := range tx.Parked(state.ParkedInputs, queue) {
-			c.setHoles(queue, &p, true)
-		}
-	}
-	c.twice.changes.Store(1) // differs from known, so that the first call counts
+	c.openParking()
 	return c
 }
 
@@ -170,7 +158,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 	}
 	tx := c.database.Begin()
 	defer tx.Discard()
-	if c.parkedEvents.Load() > 0 && tx.IsParked(state.ParkedEvents, state.Stream{Topic: c.definition.Topic, Key: stream}) {
+	if c.lot.Events() > 0 && tx.IsParked(state.ParkedEvents, state.Stream{Topic: c.definition.Topic, Key: stream}) {
 		return Draft{}, fmt.Errorf("%s: %s: %w", c.definition.Name, stream, ErrParked)
 	}
 	version := c.version(tx, c.definition.Topic, stream)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/state"
 )
@@ -14,7 +15,8 @@ func replayPartition(d Definition, partition survey.Partition, visitParked func(
 	decoder, _ := d.decoder(d.Topic)
 	d.Partitioned = nil
 	core := &Core{definition: d, database: partition.Database, decoders: map[string]event.Decoder{d.Topic: decoder}}
-	if _, err := core.dropUnread(partition.Dropped); err != nil {
+	core.openParking()
+	if _, err := core.lot.DropUnread(partition.Dropped); err != nil {
 		return err
 	}
 	var batch []client.Record
@@ -30,7 +32,7 @@ func replayPartition(d Definition, partition survey.Partition, visitParked func(
 	}
 	tx := core.database.Begin()
 	defer tx.Discard()
-	for p := range allParked(tx, state.ParkedEvents) {
+	for p := range parking.All(tx, state.ParkedEvents) {
 		visitParked(&p)
 	}
 	return tx.Err()

@@ -88,7 +88,7 @@ func (c *Core) RemovePartitions(ctx context.Context, partitions []int32, total i
 	c.foldMu.Lock()
 	defer c.foldMu.Unlock()
 	tx := c.database.Begin()
-	c.count(&c.parkedEvents, tx.CountParked(state.ParkedEvents)-c.parkedEvents.Load())
+	c.lot.SetEvents(tx.CountParked(state.ParkedEvents))
 	tx.SetParkedOffsets() // After a crash before this, a state with parked events is folded again.
 	return errors.Join(tx.Commit(), c.database.Sync())
 }

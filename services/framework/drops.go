@@ -3,29 +3,17 @@ package framework
 import (
 	"context"
 	"errors"
-	"iter"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
 // errRefold ends a session whose state is outdated, or includes an event that another instance has dropped.
 const errRefold = restart("its state is folded again")
-
-func allParked(tx *state.Tx, queue state.Queue) iter.Seq[state.Parked] {
-	return func(yield func(state.Parked) bool) {
-		for stream := range tx.ParkedStreams(queue) {
-			for p := range tx.Parked(queue, stream) {
-				if !yield(p) {
-					return
-				}
-			}
-		}
-	}
-}
 
 // A TopicIDsSource knows the ids of topics. Rebuild needs them to find the drops in the log.
 type TopicIDsSource interface {
@@ -80,12 +68,12 @@ func (s *localStore) drop(ctx context.Context, match func(*state.Parked) bool) (
 	tx := s.core.database.Begin()
 	defer tx.Discard()
 	chosen := map[state.RecordPosition]checkpoints.Drop{}
-	for p := range allParked(tx, state.ParkedInputs) {
+	for p := range parking.All(tx, state.ParkedInputs) {
 		if match(&p) {
 			chosen[p.RecordPosition] = s.shared.inputDrop(new(p.Record()))
 		}
 	}
-	for p := range allParked(tx, state.ParkedEvents) {
+	for p := range parking.All(tx, state.ParkedEvents) {
 		// Dropping a stream's events must neither lose the start of a call nor bring back one that has ended.
 		if p.Reason == "" && outbox.IsRecord(new(p.Record())) {
 			continue
@@ -129,7 +117,7 @@ func (s *localStore) exchangeDrops(ctx context.Context) error {
 
 func (s *localStore) tend(context.Context) error {
 	// An input that was queued when its drop arrived may have been parked since.
-	if current := [2]int64{s.shared.Drops(), s.core.twice.changes.Load()}; current[0] > 0 && current != s.tended {
+	if current := [2]int64{s.shared.Drops(), s.core.lot.Changes()}; current[0] > 0 && current != s.tended {
 		s.tended = current
 		return s.followDrops()
 	}
@@ -139,12 +127,12 @@ func (s *localStore) tend(context.Context) error {
 // followDrops applies the drops in the log, and releases what was queued behind them.
 func (s *localStore) followDrops() error {
 	c := s.core
-	before := c.twice.changes.Load()
-	_, err := c.drop(&c.inputsMu, &c.parkedInputs, state.ParkedInputs, func(p *state.Parked) bool { return s.shared.isDroppedInput(new(p.Record())) })
+	before := c.lot.Changes()
+	_, err := c.lot.DropInputs(func(p *state.Parked) bool { return s.shared.isDroppedInput(new(p.Record())) })
 	if err == nil {
 		err = c.dropEvents(s.shared.DroppedEvents(s.topics.id))
 	}
-	if err == nil && c.twice.changes.Load() != before {
+	if err == nil && c.lot.Changes() != before {
 		s.released()
 	}
 	return err
@@ -156,37 +144,17 @@ func (c *Core) dropEvents(sorted []state.RecordPosition) error {
 	if len(sorted) == 0 { // A takeover need not wait for the fold of a partition that is loading.
 		return nil
 	}
-	if passed, err := c.dropUnread(sorted); err != nil || !passed {
+	if passed, err := c.lot.DropUnread(sorted); err != nil || !passed {
 		return err
 	}
-	if _, err := c.drop(&c.foldMu, &c.parkedEvents, state.ParkedEvents, func(p *state.Parked) bool { return progress.Contains(sorted, p.RecordPosition) }); err != nil {
+	if _, err := c.lot.DropEvents(func(p *state.Parked) bool { return progress.Contains(sorted, p.RecordPosition) }); err != nil {
 		return err
 	}
-	if passed, err := c.dropUnread(sorted); err != nil {
+	if passed, err := c.lot.DropUnread(sorted); err != nil {
 		return err
 	} else if passed {
 		return errRefold
 	}
 	_, err := c.Replay(nil)
 	return err
-}
-
-// dropUnread marks the events that the fold has not reached. It reports whether the fold has passed
-// one that is not marked.
-func (c *Core) dropUnread(positions []state.RecordPosition) (passed bool, err error) {
-	c.foldMu.Lock()
-	defer c.foldMu.Unlock()
-	tx := c.database.Begin()
-	folded := tx.Folded()
-	for _, p := range positions {
-		switch {
-		case tx.IsDropped(p):
-		case progress.IsBelow(p, folded):
-			passed = true
-		default:
-			tx.Drop(p)
-			c.dropped.Store(true)
-		}
-	}
-	return passed, tx.Commit()
 }

@@ -75,14 +75,6 @@ func (c *Core) erase(tx *state.Tx, topic, stream string) {
 }
 
 // unparkAll removes the parked events of a stream and returns their number.
-func unparkAll(tx *state.Tx, stream state.Stream) (count int64) {
-	for p := range tx.Parked(state.ParkedEvents, stream) {
-		tx.Unpark(state.ParkedEvents, stream, p.RecordPosition)
-		count++
-	}
-	return count
-}
-
 // mayCall reports whether the pending calls of a stream may be made. Parked or erased events may
 // have changed what is pending.
 func (c *Core) mayCall(stream string) bool {

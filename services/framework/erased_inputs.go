@@ -12,7 +12,7 @@ import (
 func (c *Core) hasCopies() bool {
 	tx := c.database.Begin()
 	defer tx.Discard()
-	return c.parkedInputs.Load() > 0 || tx.HasRejected()
+	return c.lot.Inputs() > 0 || tx.HasRejected()
 }
 
 // finish ends a record that no stream has to decide on. An erasure first waits for the inputs before it, which may yet
@@ -63,7 +63,7 @@ func (l *inputLoop) forgetErased(ctx context.Context, r *client.Record, before i
 	if err != nil {
 		return err
 	}
-	removed, err := c.drop(&c.inputsMu, &c.parkedInputs, state.ParkedInputs, func(p *state.Parked) bool {
+	removed, err := c.lot.DropInputs(func(p *state.Parked) bool {
 		return p.Topic == r.Topic && p.Key == key && p.Offset < kept
 	})
 	if removed > 0 {

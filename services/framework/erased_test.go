@@ -76,8 +76,8 @@ func TestErasedStream(t *testing.T) {
 		core, live := foldNotes(t, definition, one, one, unknown, marker, one)
 		for _, first := range []client.Record{one, erased} { // The erasure may be under way.
 			_, rebuilt := foldNotes(t, definition, first, erased, unknown, marker, one)
-			if difference, err := state.Compare(live, rebuilt); difference != nil || err != nil || core.countParked() != 0 {
-				t.Errorf("%s: %+v, %v, %d parked", definition.Name, difference, err, core.countParked())
+			if difference, err := state.Compare(live, rebuilt); difference != nil || err != nil || core.lot.Count() != 0 {
+				t.Errorf("%s: %+v, %v, %d parked", definition.Name, difference, err, core.lot.Count())
 			}
 		}
 	}
@@ -108,15 +108,15 @@ func TestPlaintextEventIsParkedWithoutItsValue(t *testing.T) {
 	Project(m, "notes", "written", nil, func(s *note, e note) { *s = e })
 	core, tx := foldNotes(t, m.Definition(), noteRecord("written", `{"Text":"secret"}`), noteRecord("written", `{"Text":"secret"`),
 		noteRecord("undeclared", `{"Text":"secret"}`))
-	if core.countParked() != 3 {
-		t.Errorf("%d parked", core.countParked())
+	if core.lot.Count() != 3 {
+		t.Errorf("%d parked", core.lot.Count())
 	}
 	for p := range tx.Parked(state.ParkedEvents, state.Stream{Topic: "notes", Key: "s"}) {
 		if p.Value != nil || strings.Contains(p.Reason, "secret") {
 			t.Errorf("parked as %+v", p)
 		}
 	}
-	if _, err := core.Drop(func(p *state.Parked) bool { return recordOf(p).Type == "written" }); err != nil || core.countParked() != 0 {
+	if _, err := core.Drop(func(p *state.Parked) bool { return recordOf(p).Type == "written" }); err != nil || core.lot.Count() != 0 {
 		t.Errorf("the undeclared event is not skipped: %v", err)
 	}
 	defer func() {

@@ -91,7 +91,7 @@ func (o *ownership) restartForCopies(ctx context.Context, cause error) error {
 // it, and logs the inputs that were lost. In other partitions, the reader will fail. The checkpoints have
 // reached past parked inputs, so the expiry of one of those does not stop the instance that takes over.
 func (o *ownership) skipExpired(t *term, start, from, reached client.Offsets) error {
-	held, err := o.parkedInputs.of(o.core)
+	held, err := o.core.lot.InputPositions()
 	awaited := t.awaited(start, held)
 	for topic, offsets := range start {
 		for i, first := range offsets {

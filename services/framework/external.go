@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/external"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -113,7 +114,7 @@ func (s *externalStore) event(r *client.Record) external.Event {
 	}
 	e, err := s.core.decode(r)
 	removed, _ := e.Data.(removal)
-	out.Stream, out.Counts, out.Erases = streamOf(r), e.Stream != "", removed.erased && e.Stream != ""
+	out.Stream, out.Counts, out.Erases = parking.QueueOf(r), e.Stream != "", removed.erased && e.Stream != ""
 	out.Dropped = s.shared.Drops() > 0 && s.shared.HasDrop(s.shared.eventDrop(positionOf(r)))
 	erase, at := s.definition.external.erasers[r.Topic], envelopeOf(&e)
 	switch data, projected := e.Data.(routed); {

@@ -140,7 +140,7 @@ func (s *externalStore) copyCheckpoint(at external.Checkpoint) error {
 	if !at.Folded.Includes(seen) {
 		return nil // Another goroutine has copied a newer one.
 	}
-	s.core.parkedEvents.Store(at.Parked)
+	s.core.lot.SetEvents(at.Parked)
 	tx := s.core.database.Begin()
 	for topic, offsets := range at.Folded {
 		for partition, next := range offsets {
@@ -238,7 +238,7 @@ func (s *externalStore) followDrops(ctx context.Context) error {
 
 // retryParked applies the events that have overtaken the rows that they need.
 func (s *externalStore) retryParked(ctx context.Context) error {
-	if s.core.parkedEvents.Load() == 0 {
+	if s.core.lot.Events() == 0 {
 		return nil
 	}
 	err := s.database.Retry(ctx, s.parkedDecoder(ctx))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
@@ -24,7 +25,7 @@ func (c *Core) Fold(records []client.Record) error {
 	c.foldMu.Lock()
 	defer c.foldMu.Unlock()
 	err := c.openErr
-	if err == nil && len(records) >= minParallelFold && c.parkedEvents.Load() == 0 {
+	if err == nil && len(records) >= minParallelFold && c.lot.Events() == 0 {
 		records = c.foldPartitioned(records)
 	}
 	var done int
@@ -85,12 +86,12 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 			records, lastErr = records[:done+1], err
 			continue
 		}
-		if c.parkedEvents.Load()+parked > 0 {
+		if c.lot.Events()+parked > 0 {
 			tx.SetParkedOffsets()
 		}
 		switch err = tx.Commit(); {
 		case err == nil:
-			c.count(&c.parkedEvents, parked)
+			c.lot.AddEvents(parked)
 			return done, nil
 		case errors.Is(err, state.ErrRow) && done > 1: // Rows are encoded last, so the event is unknown.
 			records, lastErr = records[:done/2], nil
@@ -117,7 +118,7 @@ func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (d
 				if lastErr != nil && done == len(records)-1 {
 					reason = lastErr.Error()
 				}
-				change, err := c.foldOne(tx, r, reason, c.parkedEvents.Load()+parked > 0)
+				change, err := c.foldOne(tx, r, reason, c.lot.Events()+parked > 0)
 				if err != nil {
 					return done, parked, err
 				}
@@ -159,20 +160,20 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 	case e.Foreign:
 		c.countForeignEvent(tx, r)
 		return 0, nil
-	case c.dropped.Load() && tx.IsDropped(positionOf(r)):
+	case c.lot.IsDropped(tx, positionOf(r)):
 		return 0, nil
 	case reason != "":
 	case c.definition.endsStream(&e):
-		return -unparkAll(tx, streamOf(r)), c.apply(tx, e)
+		return -parking.RemoveEvents(tx, parking.QueueOf(r)), c.apply(tx, e)
 	case isRemoval(&e), c.isErased(tx, r.Topic, e.Stream):
 		return 0, nil
-	case anyParked && tx.IsParked(state.ParkedEvents, streamOf(r)):
+	case anyParked && tx.IsParked(state.ParkedEvents, parking.QueueOf(r)):
 	case parkReason(&e, err) != "":
 		reason = parkReason(&e, err)
 	default:
 		return 0, c.apply(tx, e)
 	}
-	tx.Park(state.ParkedEvents, streamOf(r), c.newParked(r, e.Version, reason))
+	tx.Park(state.ParkedEvents, parking.QueueOf(r), c.newParked(r, e.Version, reason))
 	return 1, nil
 }
 

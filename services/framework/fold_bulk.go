@@ -32,7 +32,7 @@ var (
 func (c *Core) foldInBulk(ctx context.Context, source Source, request client.ReplayRequest, committed func()) (events int64, err error) {
 	c.foldMu.Lock()
 	defer c.foldMu.Unlock()
-	if c.openErr != nil || c.parkedEvents.Load() > 0 {
+	if c.openErr != nil || c.lot.Events() > 0 {
 		return 0, cmp.Or(c.openErr, errNotInBulk)
 	}
 	bulk := c.database.BeginBulk()

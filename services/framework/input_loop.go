@@ -125,7 +125,7 @@ func (l *inputLoop) admit(ctx context.Context, t *term, r *client.Record, in *ro
 	if len(streams) == 0 && !isNeeded || l.shared.isDroppedInput(r) || t.moved.has(l.core, &in.Input) {
 		return nil, nil
 	}
-	parked, err := l.core.parkInput(l.definition.inputStream(r), r, in.reason, in.parkedStreams()...)
+	parked, err := l.core.parkInput(l.definition.inputQueue(r), r, in.reason, in.parkedStreams()...)
 	if parked {
 		l.logger.Log(ctx, logLevel(in.reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", in.reason)
 	}

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/internal/routing"
-	"github.com/stela-db/stela/services/state"
 )
 
 func (d *Definition) routesTopic() string {
@@ -197,28 +195,4 @@ func (ir *inputRouter) newRouter() func(context.Context, []routedInput) error {
 		}
 		return err
 	}
-}
-
-// bindParkedStreams makes the parked inputs get their streams anew if they got them in another cohort.
-// The other instances would not know those.
-func (c *Core) bindParkedStreams(cohort string) error {
-	c.inputsMu.Lock()
-	defer c.inputsMu.Unlock()
-	tx := c.database.Begin()
-	defer tx.Discard()
-	if tx.InputTopicID(c.definition.routesTopic()) == cohort {
-		return tx.Err()
-	}
-	for _, queue := range slices.Collect(tx.ParkedStreams(state.ParkedInputs)) {
-		for p := range tx.Parked(state.ParkedInputs, queue) {
-			if p.Streams != nil {
-				c.setHoles(queue, &p, false)
-				p.Streams = nil
-				c.setHoles(queue, &p, true)
-				tx.Park(state.ParkedInputs, queue, p)
-			}
-		}
-	}
-	tx.SetInputTopicID(c.definition.routesTopic(), cohort)
-	return tx.Commit()
 }

@@ -119,7 +119,7 @@ type inputPartition struct {
 // skippable returns the partitions of aligned topics that a term need not fetch. It must see the erasures in any
 // partition from which the database has a parked or rejected input.
 func (l *inputLoop) skippable(t *term, aligned []string) (skipped []inputPartition, err error) {
-	parked, err := l.owner.parkedInputs.of(l.core)
+	parked, err := l.core.lot.InputPositions()
 	tx := l.core.database.Begin()
 	defer tx.Discard()
 	for _, topic := range aligned {

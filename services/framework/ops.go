@@ -133,7 +133,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	}); err != nil {
 		status.State, status.Detail = "stopped", err.Error()
 	}
-	if status.Parked = current.core.countParked(); status.Parked > 0 && status.Detail == "" {
+	if status.Parked = current.core.lot.Count(); status.Parked > 0 && status.Detail == "" {
 		status.Detail = fmt.Sprintf("%d events are parked; the service's 'parked' command lists them", status.Parked)
 	}
 	for _, w := range current.member.workers {

@@ -11,7 +11,7 @@ import (
 // parkBehind parks the inputs of a stream whose events or earlier inputs are parked, and returns the tasks that can be
 // decided on.
 func (w *streamWriter) parkBehind(stream string, tasks []task) []task {
-	if w.core.parkedEvents.Load() == 0 && w.core.parkedInputs.Load() == 0 {
+	if w.core.lot.IsEmpty() {
 		return tasks
 	}
 	remaining := make([]task, 0, len(tasks))

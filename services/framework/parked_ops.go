@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -67,60 +66,13 @@ type ParkedChange struct {
 	Left    int64 `json:"left"`    // still parked
 }
 
-// parkedTwice is the number of records of the own topic that are parked both as events and as inputs. It is computed on
-// demand, once per change.
-type parkedTwice struct {
-	changes atomic.Int64 // counts changes of the parked records
-
-	mu    sync.Mutex // guards all below
-	known int64      // value of changes when count was computed
-	count int64
-}
-
-// count adds to the number of parked events or inputs.
-func (c *Core) count(number *atomic.Int64, by int64) {
-	if by != 0 {
-		number.Add(by)
-		c.twice.changes.Add(1)
-	}
-}
-
-// countParked returns the number of parked records.
-func (c *Core) countParked() int64 {
-	events, inputs := c.parkedEvents.Load(), c.parkedInputs.Load()
-	isFolded := func(topic string) bool { return slices.Contains(c.definition.foldedTopics(), topic) }
-	if events == 0 || inputs == 0 || !slices.ContainsFunc(c.definition.Inputs, isFolded) {
-		return events + inputs
-	}
-	c.twice.mu.Lock()
-	defer c.twice.mu.Unlock()
-	if changes := c.twice.changes.Load(); changes != c.twice.known {
-		tx := c.database.Begin()
-		defer tx.Discard() // the next transaction reports the error again
-		c.twice.known, c.twice.count = changes, countTwice(tx)
-	}
-	return max(events, events+inputs-c.twice.count)
-}
-
-// countTwice returns how many records are in both queues.
-func countTwice(tx *state.Tx) (count int64) {
-	for stream := range tx.ParkedStreams(state.ParkedInputs) {
-		for p := range tx.Parked(state.ParkedInputs, stream) {
-			if r := p.Record(); tx.HasParked(state.ParkedEvents, streamOf(&r), p.RecordPosition) {
-				count++
-			}
-		}
-	}
-	return count
-}
-
 func (s *Service) parked() int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.session == nil {
 		return 0
 	}
-	return s.session.core.countParked()
+	return s.session.core.lot.Count()
 }
 
 // ParkedOf returns the parked records of a state.
@@ -144,7 +96,7 @@ func ParkedOf(tx *state.Tx, limit int) (ParkedReport, error) {
 			}
 		}
 	}
-	report.Count -= countTwice(tx)
+	report.Count -= parking.CountTwice(tx)
 	return report, tx.Err()
 }
 
@@ -204,7 +156,7 @@ func (s *Service) changeParked(r *web.Request, change func(*session) (int, error
 	if err != nil {
 		return unavailableProblem(err)
 	}
-	before := current.core.countParked()
+	before := current.core.lot.Count()
 	var dropped atomic.Int64
 	finished := make(chan error, 1)
 	if !current.background.start(func() {
@@ -232,7 +184,7 @@ func (s *Service) changeParked(r *web.Request, change func(*session) (int, error
 		}
 	case <-ctx.Done(): // it continues in the background
 	}
-	left := current.core.countParked()
+	left := current.core.lot.Count()
 	// The records that a drop releases are applied, so they do not count as dropped.
 	return r.JSON(http.StatusOK, ParkedChange{Changed: cmp.Or(dropped.Load(), max(0, before-left)), Left: left})
 }

@@ -37,7 +37,7 @@ func (r *release) route(ctx context.Context, inputs []routedInput) error {
 
 // releaseParked decides on the parked inputs that can be decided on now, in the order of each stream. It ends with ctx.
 func (l *inputLoop) releaseParked(ctx context.Context) {
-	if l.core.parkedInputs.Load() == 0 {
+	if l.core.lot.Inputs() == 0 {
 		return
 	}
 	select {
@@ -89,7 +89,7 @@ func (r *release) runQueues(ctx context.Context, own bool) {
 
 func (r *release) runQueue(ctx context.Context, queue state.Stream) error {
 	for {
-		page, err := r.core.parkedInputsOf(queue)
+		page, err := r.core.lot.FirstInputs(queue)
 		if err != nil || len(page) == 0 {
 			return err
 		}
@@ -105,7 +105,7 @@ func (r *release) runQueue(ctx context.Context, queue state.Stream) error {
 func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state.Parked) (done bool, err error) {
 	record, err := r.topics.parkedRecord(ctx, p)
 	if err != nil {
-		return false, errors.Join(ctx.Err(), r.core.setParkReason(queue, *p, err.Error()))
+		return false, errors.Join(ctx.Err(), r.core.lot.SetReason(queue, *p, err.Error()))
 	}
 	topicID := p.TopicID
 	if topicID != r.caughtUp.topicIDs[p.Topic] || progress.IsBelow(p.RecordPosition, r.retained) {
@@ -113,27 +113,27 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	}
 	in, reason := r.core.readInput(&record, topicID)
 	if reason != "" {
-		return false, r.core.setParkReason(queue, *p, reason)
+		return false, r.core.lot.SetReason(queue, *p, reason)
 	}
-	streams, known := r.core.parkedTargets(queue, p)
+	streams, known := r.core.lot.StreamsOf(queue, p)
 	if _, skipped := in.Data.(unread); skipped || isRemoval(&in.StoredEvent) || r.core.tags[in.reaction()] == "" || r.caughtUp.moved.has(r.core, &in) {
 		streams = nil
 	} else if !known {
 		proposed := []routedInput{r.core.propose(&record, cmp.Or(p.TopicID, r.caughtUp.topicIDs[p.Topic]))}
 		if err := r.route(ctx, proposed); err != nil || proposed[0].reason != "" {
-			return false, cmp.Or(err, r.core.setParkReason(queue, *p, proposed[0].reason))
+			return false, cmp.Or(err, r.core.lot.SetReason(queue, *p, proposed[0].reason))
 		}
 		streams = proposed[0].route.Streams
 	}
 	switch {
 	case queue.Topic != r.definition.Topic:
-		return true, r.core.moveParked(queue, *p, streams)
+		return true, r.core.lot.Move(queue, *p, streams)
 	case !known && topicID == "" && len(r.caughtUp.owned) == 0:
 		return false, nil // Only an owner has looked for its earlier effects.
 	case !known && p.Topic != queue.Topic && !slices.Contains(streams, queue.Key):
 		// It was parked without a route, and the other instances give it another stream.
 		r.changedQueue.Store(true)
-		return true, r.core.moveParked(queue, *p, streams)
+		return true, r.core.lot.Move(queue, *p, streams)
 	case !slices.Contains(streams, queue.Key):
 		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.
 	case topicID != "" && !r.caughtUp.owns(queue.Key):
@@ -158,42 +158,12 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 		}
 		switch {
 		case errors.Is(err, errUndecidable):
-			return false, r.core.setParkReason(queue, *p, err.Error())
+			return false, r.core.lot.SetReason(queue, *p, err.Error())
 		case errors.Is(err, ErrParked), errors.Is(err, ErrNotReady):
-			return false, r.core.setParkReason(queue, *p, "")
+			return false, r.core.lot.SetReason(queue, *p, "")
 		case err != nil && !errors.Is(err, errRejected):
 			return false, err
 		}
 	}
-	r.core.setHoles(queue, p, false)
-	return true, r.core.unparkInputs(queue, []state.RecordPosition{p.RecordPosition})
-}
-
-// moveParked moves an input from the queue of its key to those of its streams.
-func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) error {
-	c.inputsMu.Lock()
-	defer c.inputsMu.Unlock()
-	tx := c.database.Begin()
-	defer tx.Discard()
-	if !tx.HasParked(state.ParkedInputs, from, p.RecordPosition) { // It was dropped in the meantime.
-		return tx.Err()
-	}
-	tx.Unpark(state.ParkedInputs, from, p.RecordPosition)
-	p.Reason = ""
-	change := int64(-1)
-	record := p.Record()
-	for _, stream := range streams {
-		p.Streams = [][]byte{[]byte(stream)}
-		c.ledger.SetHole(&record, stream, true)
-		if to := (state.Stream{Topic: c.definition.Topic, Key: stream}); !tx.HasParked(state.ParkedInputs, to, p.RecordPosition) {
-			tx.Park(state.ParkedInputs, to, p)
-			change++
-		}
-	}
-	if err := tx.Commit(); err != nil {
-		return err
-	}
-	c.ledger.SetHole(&record, "", false)
-	c.count(&c.parkedInputs, change)
-	return nil
+	return true, r.core.lot.Release(queue, p)
 }

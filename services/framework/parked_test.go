@@ -128,15 +128,15 @@ func TestUnprocessableEventsAreParked(t *testing.T) {
 			}
 
 			core = open(t, fs, toy()) // parked events are durable
-			if core.countParked() != 2 {
-				t.Errorf("%d are parked after a restart", core.countParked())
+			if core.lot.Count() != 2 {
+				t.Errorf("%d are parked after a restart", core.lot.Count())
 			}
 			offset := int64(1)
 			if n, err := core.Drop(ParkedChoice{Offset: &offset}.Matches); n != 1 || err != nil {
 				t.Errorf("dropped %d, %v", n, err)
 			}
-			if n := count(core, "s"); n != 2 || core.countParked() != 0 {
-				t.Errorf("after the drop %d of the key are folded and %d parked", n, core.countParked())
+			if n := count(core, "s"); n != 2 || core.lot.Count() != 0 {
+				t.Errorf("after the drop %d of the key are folded and %d parked", n, core.lot.Count())
 			}
 			verify(t, core, log, toy())
 			if err := core.Database().Close(); err != nil {
@@ -166,13 +166,13 @@ func TestParkedRecordsAreCountedOnce(t *testing.T) {
 				tx := core.Database().Begin()
 				defer tx.Discard()
 				report, err := ParkedOf(tx, 10)
-				if err != nil || report.Count != n || len(report.Records) != int(n) || core.countParked() != n {
-					t.Errorf("%d are parked, %d listed, %d counted, want %d, %v", report.Count, len(report.Records), core.countParked(), n, err)
+				if err != nil || report.Count != n || len(report.Records) != int(n) || core.lot.Count() != n {
+					t.Errorf("%d are parked, %d listed, %d counted, want %d, %v", report.Count, len(report.Records), core.lot.Count(), n, err)
 				}
 			}
 			keep := func(r client.Record, reason string) {
 				t.Helper()
-				if _, err := core.parkInput(definition.inputStream(&r), &r, reason); err != nil {
+				if _, err := core.parkInput(definition.inputQueue(&r), &r, reason); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -217,16 +217,16 @@ func TestParkedEventsAreFoldedAfterAnUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	verify(t, core, log, toy())
-	if core.countParked() < 900 {
-		t.Errorf("only %d are parked", core.countParked())
+	if core.lot.Count() < 900 {
+		t.Errorf("only %d are parked", core.lot.Count())
 	}
 	if err := core.Database().Close(); err != nil {
 		t.Fatal(err)
 	}
 	core = open(t, fs, later())
 	defer core.Database().Close()
-	if core.countParked() != 0 || count(core, "s0") != 143 {
-		t.Errorf("%d are still parked, %d of s0 are folded", core.countParked(), count(core, "s0"))
+	if core.lot.Count() != 0 || count(core, "s0") != 143 {
+		t.Errorf("%d are still parked, %d of s0 are folded", core.lot.Count(), count(core, "s0"))
 	}
 	verify(t, core, log, later())
 }
@@ -250,8 +250,8 @@ func TestRollbackToAReleaseThatDoesNotPark(t *testing.T) {
 	if err := core.Fold(log); err != nil {
 		t.Fatal(err)
 	}
-	if core.countParked() != 2 || count(core, "s") != 0 {
-		t.Errorf("%d parked, %d folded", core.countParked(), count(core, "s"))
+	if core.lot.Count() != 2 || count(core, "s") != 0 {
+		t.Errorf("%d parked, %d folded", core.lot.Count(), count(core, "s"))
 	}
 	verify(t, core, log, toy())
 }

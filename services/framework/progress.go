@@ -8,32 +8,6 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// parkedTargets returns the streams that a parked input waits for, and whether they are known.
-func (c *Core) parkedTargets(queue state.Stream, p *state.Parked) (streams []string, known bool) {
-	if own := c.definition.Topic; queue.Topic == own && p.Topic != own && p.Streams != nil {
-		return []string{queue.Key}, true
-	}
-	for _, stream := range p.Streams {
-		streams = append(streams, string(stream))
-	}
-	return streams, p.Streams != nil
-}
-
-// setHoles adds or removes the holes of an input that is parked in a queue.
-func (c *Core) setHoles(queue state.Stream, p *state.Parked, open bool) {
-	r := p.Record()
-	if in, _ := c.readInput(&r, ""); c.tags[in.reaction()] == "" {
-		return
-	}
-	streams, known := c.parkedTargets(queue, p)
-	for _, stream := range streams {
-		c.ledger.SetHole(&r, stream, open)
-	}
-	if !known || !open && queue.Topic == p.Topic { // It may have been parked there before it could be decoded.
-		c.ledger.SetHole(&r, "", open)
-	}
-}
-
 // hasPassed reports whether a stream has read past an input, according to the log or to the
 // watermarks that are not written yet.
 func (c *Core) hasPassed(tx *state.Tx, draft *Draft, in *Input) bool {

@@ -64,8 +64,8 @@ func foldInChunks(t *rapid.T, d Definition, records []client.Record) *state.Tx {
 	}
 	core := NewCore(d, database)
 	for chunk := range slices.Chunk(records, rapid.IntRange(1, 30).Draw(t, "chunk")) {
-		if err := core.Fold(chunk); err != nil || core.countParked() > 0 {
-			t.Fatalf("%d parked: %v", core.countParked(), err)
+		if err := core.Fold(chunk); err != nil || core.lot.Count() > 0 {
+			t.Fatalf("%d parked: %v", core.lot.Count(), err)
 		}
 	}
 	tx := database.Begin()

@@ -138,7 +138,7 @@ func (r *Rebuilt) setCheckpoints(to client.Offsets) error {
 		}
 	}
 	r.Core.completeCauses(tx, to)
-	if r.Core.parkedEvents.Load() > 0 {
+	if r.Core.lot.Events() > 0 {
 		tx.SetParkedOffsets()
 	}
 	return tx.Commit()

@@ -219,7 +219,7 @@ func newParkedProblem(advice string) error {
 }
 
 // parkedEventsLocked returns how many events the state lacks. Only a visitor of Read may call it.
-func (s *Service) parkedEventsLocked() int64 { return s.session.core.parkedEvents.Load() }
+func (s *Service) parkedEventsLocked() int64 { return s.session.core.lot.Events() }
 
 func tokenOffsets(r *web.Request) (client.Offsets, error) {
 	offsets, _ := history.Cut(r.Header("Consistency-Token"))

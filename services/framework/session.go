@@ -158,7 +158,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.follow(ctx, atCheckpoints(end, folded), end) },
 		func() error { return s.migration.run(ctx) },
 		func() error { return s.routes.open(ctx, identity) },
-		func() error { return s.core.bindParkedStreams(s.routes.cohort) },
+		func() error { return s.core.lot.BindStreams(s.definition.routesTopic(), s.routes.cohort) },
 		func() error { s.shared.announceTopic(ctx); return nil },
 		func() error { return s.writer.submitInitial(ctx, first) },
 		func() error { return s.store.tend(ctx) },

@@ -134,8 +134,7 @@ func (s *replayedStream) fold(records []client.Record, next int64) error {
 		tx := s.core.database.Begin()
 		for i := range records {
 			if at := positionOf(&records[i]); r.shared.HasDrop(r.shared.eventDrop(at)) {
-				tx.Drop(at)
-				s.core.dropped.Store(true)
+				s.core.lot.MarkDropped(tx, at)
 			}
 		}
 		if err := tx.Commit(); err != nil {

@@ -80,9 +80,8 @@ type ownership struct {
 	routes    *inputRouter
 	migration *migration
 
-	term         atomic.Pointer[term] // never nil
-	localMu      sync.Mutex           // guards the database's checkpoint of the inputs
-	parkedInputs parkedPositions
+	term    atomic.Pointer[term] // never nil
+	localMu sync.Mutex           // guards the database's checkpoint of the inputs
 }
 
 // loadTracks gives a term the checkpoints that the log has for its partitions.

@@ -108,7 +108,7 @@ func (w *streamWriter) decideInTurn(ctx context.Context, stream string, tasks []
 // holdBehind holds the tasks that must not overtake held ones, ends the timers that wait for a parked input, and
 // returns the other tasks.
 func (w *streamWriter) holdBehind(stream string, tasks []task) []task {
-	if len(w.core.timers) == 0 || w.holds.Len() == 0 && w.core.parkedInputs.Load() == 0 {
+	if len(w.core.timers) == 0 || w.holds.Len() == 0 && w.core.lot.Inputs() == 0 {
 		return tasks
 	}
 	remaining := make([]task, 0, len(tasks))
@@ -162,7 +162,7 @@ func (w *streamWriter) close() {
 // hasParkedInput reports whether an input that was written before a time waits for a stream. An input that cannot be
 // decoded names no stream, so its key stands for one.
 func (c *Core) hasParkedInput(stream string, before time.Time) bool {
-	if c.parkedInputs.Load() == 0 {
+	if c.lot.Inputs() == 0 {
 		return false
 	}
 	tx := c.database.Begin()

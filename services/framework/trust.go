@@ -95,7 +95,7 @@ func (t *trustedTopic) skips(r *client.Record) bool {
 // a record need not be decoded.
 func (c *Core) ignores(r *client.Record) bool {
 	t := c.definition.trusted[r.Topic]
-	if t == nil || c.parkedEvents.Load()+c.parkedInputs.Load() > 0 {
+	if t == nil || !c.lot.IsEmpty() {
 		return false
 	}
 	eventType, _ := r.LastHeader(event.HeaderType)
