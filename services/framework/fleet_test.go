@@ -24,7 +24,9 @@ import (
 )
 
 type (
-	jobAsked   struct{ Poison bool }
+	jobAsked struct {
+		Poison bool `json:",omitempty"`
+	}
 	jobDone    struct{}
 	jobExpired struct{}
 	job        struct{ Asked, Done, Expired int }

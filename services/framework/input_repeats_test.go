@@ -151,6 +151,7 @@ func TestCommandsWithOneKey(t *testing.T) {
 			{"/invoices/a/sign", plainGift{1, "bob@"}, "duplicate"},
 			{"/invoices/a/sign", plainGift{2, "ada@"}, "422"},
 		} {
+			time.Sleep(time.Millisecond) // Only the time tells apart two decisions with equal events.
 			var response CommandResponse
 			_, err := h.instances[i%2].Load().ops.web.Do(t.Context(), web.Call{
 				Method: http.MethodPost, Path: c.path, Headers: map[string]string{"Idempotency-Key": "k"}, Body: c.body, Into: &response,
