@@ -305,9 +305,9 @@ schemas: $(WEB)/node_modules ## test the schema registry of three secured nodes 
 	"$(CLIENTS)/serializers/bin/python3" -B tests/serializers/check.py
 
 .PHONY: avro
-avro: ## compare the registry's verdicts on 5,000 pairs of Avro schemas with Java's, as a part of `make clients` (needs Java and Maven)
+avro: ## compare the registry's verdicts on 5,000 pairs of Avro schemas with Java's, and look up Java's prints of 5,000 schemas, as a part of `make clients` (needs Java and Maven)
 	@tests/clients/install avro
-	@$(GOTEST) avro $(TAGS) -run TestAvroAgreesWithJava ./internal/schemas/evolution \
+	@$(GOTEST) avro $(TAGS) -run 'TestAvroAgreesWithJava|TestAvroSurvivesJava' ./internal/schemas/evolution ./server/registry \
 		-args -seed $(SEED) -java-avro "$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/avro/lib/*"
 
 .PHONY: cuts

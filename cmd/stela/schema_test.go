@@ -3,6 +3,9 @@ package main
 import (
 	"encoding/hex"
 	"encoding/json"
+	"maps"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -125,4 +128,37 @@ func TestConsumeUsesTheBuiltInRegistry(t *testing.T) {
 	if out := s.expect(0, "", consume+" --http "+other.HTTP(1), stored, "--http"); strings.Count(out, "warning") != 1 {
 		t.Errorf("with the registry of another cluster: %q", out)
 	}
+}
+
+func TestSchemaCompareListsWhatAMoveWouldLose(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	s := shellAt(t, c.Cluster)
+	s.expect(0, "", "cluster config set schema.registry.enable=true")
+	s.expect(0, "", "schema register orders-value "+s.write("order.avsc", orderSchema))
+	s.expect(0, "", "schema compatibility sales-value --set FULL")
+	compareWith := func(more map[string]string) string {
+		responses := map[string]string{
+			"/subjects": `["orders-value"]`, "/config": `{"compatibilityLevel":"BACKWARD","validateFields":false}`, "/mode": `{"mode":"READWRITE"}`,
+			"/subjects/orders-value/versions": "[1]", "/subjects/orders-value/versions/1": `{"id":1}`, "/config/sales-value": `{"compatibilityLevel":"FULL"}`,
+		}
+		maps.Copy(responses, more)
+		old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if responses[r.URL.Path] == "" {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			w.Write([]byte(responses[r.URL.Path]))
+		}))
+		t.Cleanup(old.Close)
+		return "schema compare --schema-registry " + old.URL
+	}
+	s.expect(0, "", compareWith(nil), "has all settings and versions")
+	s.expect(1, "", compareWith(map[string]string{
+		"/config": `{"compatibilityLevel":"FULL_TRANSITIVE","validateFields":true}`, "/config/sales-value": `{"alias":"orders-value"}`,
+		"/mode/orders-value": `{"mode":"READONLY"}`, "/subjects/orders-value/versions": "[1,2]", "/subjects/orders-value/versions/2": `{"id":9}`,
+	}), "(global) compatibilityLevel FULL_TRANSITIVE BACKWARD", "(global) validateFields true -", "sales-value alias orders-value -",
+		"orders-value mode READONLY -", "orders-value version 2 id 9 -")
+	s.expect(2, "", compareWith(map[string]string{"/subjects": ""}), "check the path")
+	s.expect(2, "", "schema compare", "--schema-registry")
 }

@@ -111,6 +111,21 @@ func (d *download) add(ctx context.Context, self reference, response schemaRespo
 	return nil
 }
 
+// Get decodes the response of a registry to one request. It leaves the result alone if the response is 404.
+func Get(ctx context.Context, config Config, path string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	d := download{registry: &Registry{config: config}}
+	switch err := d.get(ctx, path, into); {
+	case d.status == http.StatusNotFound:
+		return nil
+	case d.status == http.StatusForbidden:
+		return fmt.Errorf("%w denies GET %s; use a login that may read all subjects and settings", errUnavailable, path)
+	default:
+		return err
+	}
+}
+
 func (d *download) get(ctx context.Context, path string, into any) error {
 	config := d.registry.config
 	d.requests, d.status = d.requests+1, 0

@@ -9,15 +9,38 @@ var ErrTooLarge = errors.New("the schema is too large")
 // neither files nor the network, and its errors are meant for the schema's author.
 type Parser func(format string, sources []Source) (Schema, error)
 
-// A Schema is a valid schema with its references resolved. It is safe for concurrent use.
+// A Schema is a usable schema with its references resolved. It is safe for concurrent use.
 type Schema interface {
-	// Text returns the text to store. That is the text that was parsed, unless it was a serialized Protobuf descriptor.
+	// Text returns the text to store. That is the text that was parsed, without Avro's comments, or that of a Protobuf descriptor.
 	Text() string
+	// Portable returns a text in which every client finds a Protobuf schema's messages at the compiler's indexes. It is Text if that does so.
+	Portable() string
 	// Serialized returns a Protobuf schema's descriptor in base64, and the text of any other schema.
 	Serialized() string
-	// Fingerprint is equal for schemas that differ only in their spelling. It does not cover the texts of references.
-	Fingerprint() [32]byte
+	// Fingerprint returns the schema's identity.
+	Fingerprint() Fingerprint
+	// Words returns some names that every spelling of the schema contains, if it has the same references.
+	Words() []string
+	// Flaw returns why some clients could not use the schema, or nil. A registry may hold such a schema, but accepts no new one.
+	Flaw() error
 	// CheckReads returns the reasons why this schema may fail to read data that was written with another one. Each
 	// names the field. A change that cannot be judged is a reason too, and so is another format.
 	CheckReads(writer Schema) []string
+}
+
+// A Fingerprint identifies a schema in any spelling.
+type Fingerprint struct {
+	// Sum covers all but the indexes below. For Avro, that includes the types that the schema takes from its references.
+	Sum [32]byte
+	// These are digests of the indexes by which records name nested Protobuf messages. Generated code counts the messages
+	// that the compiler adds for maps, and Confluent's Java client counts only those that a text declares.
+	Compiled, Declared uint64
+}
+
+// IsAmbiguous reports whether clients disagree on the index of a message.
+func (f Fingerprint) IsAmbiguous() bool { return f.Compiled != f.Declared }
+
+// Matches reports whether two texts may stand for the same schema. An ambiguous one may mean either of its indexes.
+func (f Fingerprint) Matches(other Fingerprint) bool {
+	return f.Sum == other.Sum && (f.Compiled == other.Compiled || f.Compiled == other.Declared || f.Declared == other.Compiled || f.Declared == other.Declared)
 }

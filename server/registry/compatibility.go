@@ -72,7 +72,7 @@ func (r *Registry) testCompatibility(q *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := q.submission()
+	body, err := q.submission(false)
 	if err != nil {
 		return nil, err
 	}
@@ -89,6 +89,9 @@ func (r *Registry) testCompatibility(q *Request) (any, error) {
 	}
 	c := r.candidate(q, s, body)
 	if err := c.parse(); err != nil {
+		return nil, err
+	}
+	if err := c.checkFlaw(); err != nil {
 		return nil, err
 	}
 	reasons, err := c.incompatibilities(s.level(q.subject()), earlier)

@@ -18,7 +18,7 @@ const (
 	codeVersionNotDeleted = 40407
 	codeNoConfig          = 40408
 	codeNoMode            = 40409
-	codeIncompatible      = 409
+	codeIncompatible      = 409 // Confluent's newest registry sends 40901, which franz-go does not recognize.
 	codeInvalidSchema     = 42201
 	codeInvalidVersion    = 42202
 	codeInvalidLevel      = 42203

@@ -28,10 +28,12 @@ type memoryLog struct {
 	lineage history.Lineage
 	closed  string
 	noLead  bool
+	isMixed bool // Some nodes run an earlier release.
 }
 
 func (l *memoryLog) CheckOn(context.Context) error { return nil }
 func (l *memoryLog) WhyClosed() string             { return l.closed }
+func (l *memoryLog) AllowsPlaceholders() bool      { return !l.isMixed }
 func (l *memoryLog) Lineage() history.Lineage      { return l.lineage }
 
 func (l *memoryLog) Applied() (record.TopicID, record.Offset, error) {

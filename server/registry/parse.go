@@ -1,10 +1,8 @@
 package registry
 
 import (
-	"bytes"
 	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/stela-db/stela/internal/schemas"
 )
@@ -98,63 +96,3 @@ func isSchemaFault(err error) bool {
 	e, ok := errors.AsType[*Error](err)
 	return ok && e.Status == http.StatusUnprocessableEntity
 }
-
-// A candidate is the schema of a request. It is parsed only when its text does not decide.
-type candidate struct {
-	content
-	registry *Registry
-	request  *Request
-	state    *state
-	parsed   schemas.Schema
-}
-
-// parse also replaces a serialized descriptor with the text to store.
-func (c *candidate) parse() (err error) {
-	if c.parsed == nil {
-		if c.parsed, err = c.registry.parse(c.request, c.state, &c.content); err != nil {
-			return err
-		}
-		c.Text = c.parsed.Text()
-	}
-	return nil
-}
-
-// among returns the newest of some versions that has the candidate's schema in any spelling, or nil.
-func (c *candidate) among(versions []*version) (*version, error) {
-	versions = filter(versions, func(v *version) bool { return v.Type == c.Type && slices.Equal(v.References, c.References) })
-	if v := last(filter(versions, func(v *version) bool { return v.Text == c.Text })); v != nil {
-		return v, nil
-	}
-	if err := c.parse(); err != nil {
-		return nil, err
-	}
-	wanted := c.parsed.Fingerprint()
-	for _, v := range slices.Backward(versions) {
-		if v.fingerprint.Load() == nil {
-			parsed, err := c.registry.parse(c.request, c.state, &v.content)
-			if isSchemaFault(err) {
-				continue // Another registry has accepted it.
-			} else if err != nil {
-				return nil, err
-			}
-			v.fingerprint.Store(new(parsed.Fingerprint()))
-		}
-		if *v.fingerprint.Load() == wanted {
-			return v, nil
-		}
-	}
-	return nil, nil
-}
-
-// fits reports whether a version has the metadata and the rules that the candidate names. Serializers name none,
-// and must still find the versions that have some.
-func (c *candidate) fits(v *version) bool {
-	return (c.Metadata == nil || sameJSON(c.Metadata, v.Metadata)) && (c.RuleSet == nil || sameJSON(c.RuleSet, v.RuleSet))
-}
-
-// hasAnnotationsOf is like fits, but takes the absence of metadata and rules literally.
-func (c *candidate) hasAnnotationsOf(v *version) bool {
-	return sameJSON(c.Metadata, v.Metadata) && sameJSON(c.RuleSet, v.RuleSet)
-}
-
-func sameJSON(a, b any) bool { return bytes.Equal(encodeJSON(a), encodeJSON(b)) }

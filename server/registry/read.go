@@ -29,8 +29,12 @@ func (v *version) body() *schemaBody {
 
 // present returns a version in the format that the request asks for.
 func (r *Registry) present(q *Request, s *state, v *version) (any, error) {
+	return r.bodyOf(q, s, v, false)
+}
+
+func (r *Registry) bodyOf(q *Request, s *state, v *version, isSerialized bool) (*schemaBody, error) {
 	body := v.body()
-	if v.Type == formatProtobuf && q.Query.Get("format") == "serialized" {
+	if v.Type == formatProtobuf && (isSerialized || q.Query.Get("format") == "serialized") {
 		parsed, err := r.parse(q, s, &v.content)
 		if err != nil {
 			return nil, err
@@ -150,6 +154,9 @@ func (r *Registry) selected(q *Request, choose func(all, visible []*version) []*
 }
 
 func (r *Registry) listSubjects(q *Request) (any, error) {
+	if q.flag("configured") { // Confluent's registry lacks this parameter.
+		return r.listConfigured(q)
+	}
 	found, err := r.selected(q, func(all, visible []*version) []*version {
 		if q.flag("deletedOnly") && len(visible) < len(all) {
 			return nil
@@ -160,6 +167,16 @@ func (r *Registry) listSubjects(q *Request) (any, error) {
 		return nil, err
 	}
 	return listOf(q, found, subjectOf)
+}
+
+func (r *Registry) listConfigured(q *Request) (any, error) {
+	s, err := r.current(q.Context)
+	if err != nil {
+		return nil, err
+	}
+	subjects := slices.DeleteFunc(s.configured(), func(subject string) bool { return subject == "" || !q.mayRead(subject) })
+	slices.Sort(subjects)
+	return page(q, slices.Compact(subjects))
 }
 
 func (r *Registry) listSchemas(q *Request) (any, error) {

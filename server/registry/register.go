@@ -1,15 +1,17 @@
 package registry
 
 import (
+	"cmp"
 	"crypto/md5"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/stela-db/stela/server/access"
 )
 
-// A submission is the body of a request with a schema. ID and Version count only if they are positive.
+// A submission is the body of a request with a schema. ID counts only if it is positive, and Version also if it is latest.
 type submission struct {
 	content
 	ID      int32 `json:"id"`
@@ -17,8 +19,9 @@ type submission struct {
 	Deleted bool  `json:"deleted"` // only for an import
 }
 
-// submission returns the request's schema, if the caller may read what it refers to.
-func (q *Request) submission() (*submission, error) {
+// submission returns the request's schema, if the caller may read what it refers to. If it may
+// inherit, a request with metadata or rules needs no text.
+func (q *Request) submission(mayInherit bool) (*submission, error) {
 	var body submission
 	if err := q.decode(&body); err != nil {
 		return nil, err
@@ -26,8 +29,8 @@ func (q *Request) submission() (*submission, error) {
 	switch body.Type = strings.ToUpper(body.Type); {
 	case !slices.Contains(formats, body.format()):
 		return nil, errorf(codeInvalidSchema, "unknown schemaType %.40q; use one of %s", body.Type, strings.Join(formats, ", "))
-	case strings.TrimSpace(body.Text) == "":
-		return nil, errorf(codeInvalidSchema, "the schema is empty; send its text as a string in the field \"schema\"")
+	case body.hasNoText() && (!mayInherit || body.Metadata == nil && body.RuleSet == nil):
+		return nil, errEmptySchema()
 	case len(body.References) > maxReferences:
 		return nil, errorf(codeTooLarge, "the schema has more than %d references", maxReferences)
 	case body.Type == formatAvro:
@@ -41,16 +44,10 @@ func (q *Request) submission() (*submission, error) {
 	return &body, nil
 }
 
-// candidate returns a submission with numbers for the references that name the latest version.
-func (r *Registry) candidate(q *Request, s *state, body *submission) *candidate {
-	c := &candidate{content: body.content, registry: r, request: q, state: s}
-	c.References = slices.Clone(c.References)
-	for i, to := range c.References {
-		if v := last(live(s.versions(to.Subject))); to.Version == latest && v != nil {
-			c.References[i].Version = v.number
-		}
-	}
-	return c
+func (s *submission) hasNoText() bool { return strings.TrimSpace(s.Text) == "" }
+
+func errEmptySchema() error {
+	return errorf(codeInvalidSchema, "the schema is empty; send its text as a string in the field \"schema\"")
 }
 
 func (r *Registry) lookUp(q *Request) (any, error) {
@@ -58,7 +55,7 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	body, err := q.submission()
+	body, err := q.submission(false)
 	if err != nil {
 		return nil, err
 	}
@@ -77,11 +74,12 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 	return r.present(q, s, v)
 }
 
-// registered is the response to a registration.
+// registered is the response to a registration. Java's serializers run its rules, and take their message indexes from its text.
 type registered struct {
 	ID      int32  `json:"id"`
 	GUID    string `json:"guid"`
 	Version int32  `json:"version"`
+	content
 }
 
 func (r *Registry) register(q *Request) (any, error) {
@@ -89,16 +87,13 @@ func (r *Registry) register(q *Request) (any, error) {
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
-	body, err := q.submission()
+	body, err := q.submission(true)
 	if err != nil {
 		return nil, err
 	}
 	return r.write(q, onSubject(access.Write, subject), func(s *state) (decision, error) {
 		c := r.candidate(q, s, body)
-		// Serializers register their schemas at every start, which must also work while nothing may change.
-		v, err := c.among(filter(live(s.versions(subject)), func(v *version) bool {
-			return c.fits(v) && (body.ID <= 0 || v.id == body.ID && !body.Deleted) && (body.Version <= 0 || v.number == body.Version)
-		}))
+		v, err := c.registeredAs(body, live(s.versions(subject)))
 		var records []Record
 		if v == nil && err == nil {
 			v, records, err = r.newVersion(q, c, body)
@@ -106,11 +101,35 @@ func (r *Registry) register(q *Request) (any, error) {
 		if err != nil {
 			return decision{}, err
 		}
+		response, err := r.bodyOf(q, s, v, c.isDescriptor) // Python caches it in the place of its descriptor.
+		if err != nil {
+			return decision{}, err
+		}
 		return decision{
-			result: registered{v.id, v.guid.String(), v.number}, records: records,
+			result: registered{v.id, v.guid.String(), v.number, response.content}, records: records,
 			details: map[string]any{"subject": subject, "version": v.number, "id": v.id},
 		}, nil
 	})
+}
+
+// registeredAs returns the one of a subject's versions that makes a registration unnecessary, or nil. Serializers register
+// their schemas at every start, which must also work while nothing may change.
+func (c *candidate) registeredAs(body *submission, versions []*version) (*version, error) {
+	newest := last(versions)
+	if body.hasNoText() {
+		if newest == nil {
+			return nil, errEmptySchema()
+		}
+		c.Type, c.References, c.Text = newest.Type, newest.References, newest.Text
+	}
+	v, err := c.among(filter(versions, func(v *version) bool {
+		return c.fits(v) && (body.ID <= 0 || v.id == body.ID && !body.Deleted) &&
+			(body.Version <= 0 || v.number == body.Version) && (body.Version != latest || v == newest)
+	}))
+	if v != nil && body.ID <= 0 && body.Version <= 0 && c.clarifies(v) {
+		return nil, nil
+	}
+	return v, err
 }
 
 // newVersion returns a new version of the path's subject with the parsed candidate, and the records that add it.
@@ -147,7 +166,7 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 	case body.Version > 0 && body.Version != v.number:
 		err = errorf(codeInvalidVersion, "the next version of subject %.200q is %d, not %d", v.subject, v.number, body.Version)
 	default:
-		v.schema, records, err = r.evolved(c, v.subject)
+		v.schema, records, err = r.evolved(c, v, body.Version > 0 || body.Version == latest)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -156,33 +175,39 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 }
 
 // evolved returns the schema for a subject's next version, and the records that its id needs.
-func (r *Registry) evolved(c *candidate, subject string) (*schema, []Record, error) {
-	s, level := c.state, c.state.level(subject)
-	earlier := live(s.versions(subject))
+func (r *Registry) evolved(c *candidate, next *version, isNumbered bool) (*schema, []Record, error) {
+	if err := c.checkFlaw(); err != nil {
+		return nil, nil, err
+	}
+	s, level := c.state, c.state.level(next.subject)
+	earlier := live(s.versions(next.subject))
 	reasons, err := c.incompatibilities(level, earlier)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(reasons) > 0 {
-		return nil, nil, errorf(codeIncompatible, "Schema being registered is incompatible with an earlier schema of subject %.200q at level %s: %s", subject, level, strings.Join(reasons, "; "))
+		return nil, nil, errorf(codeIncompatible, "Schema being registered is incompatible with an earlier schema of subject %.200q at level %s: %s", next.subject, level, strings.Join(reasons, "; "))
 	}
 	// As in Confluent's registry, a producer's new schema must not end the subject's rules.
 	if previous := last(earlier); previous != nil {
-		if c.Metadata == nil {
-			c.Metadata = previous.Metadata
-		}
-		if c.RuleSet == nil {
-			c.RuleSet = previous.RuleSet
-		}
+		c.Metadata, c.RuleSet = cmp.Or(c.Metadata, previous.Metadata), cmp.Or(c.RuleSet, previous.RuleSet)
 	}
-	same, err := c.among(filter(slices.Concat(s.withWordsOf(c.Text), s.versions(subject)), c.hasAnnotationsOf))
+	if _, hasNumber := c.Metadata.number(); hasNumber || isNumbered {
+		c.Metadata = c.Metadata.withNumber(strconv.Itoa(int(next.number)))
+	}
+	if err := c.makePortable(); err != nil {
+		return nil, nil, err
+	}
+	// Another spelling may have comments, which only the readers of its subjects may see.
+	same, err := c.among(filter(c.alike(), func(v *version) bool {
+		return c.hasAnnotationsOf(v) && (v.Text == c.Text || len(c.request.readable(s.uses(v.id))) > 0)
+	}))
 	if err != nil {
 		return nil, nil, err
 	}
-	if same != nil {
-		if holder := last(s.uses(same.id)); holder != nil && holder.schema == same.schema { // Another registry may have reused the id.
-			return same.schema, nil, nil
-		}
+	// An id with other message indexes would mislead the readers of this subject.
+	if same != nil && (same.Text == c.Text || *same.fingerprint.Load() == c.parsed.Fingerprint()) {
+		return same.schema, nil, nil
 	}
 	id, records, err := s.nextID(r.config.Log.Lineage())
 	return c.asSchema(id), records, err

@@ -76,7 +76,7 @@ func (q *Request) decode(into any) error {
 	return nil
 }
 
-// page returns the part of a list that the parameters offset and limit ask for. A negative limit means all.
+// page returns the part of a list that the parameters offset and limit ask for. A limit below 1 means all.
 func page[T any](q *Request, list []T) ([]T, error) {
 	bounds := map[string]int{"offset": 0, "limit": -1}
 	for name := range bounds {
@@ -89,7 +89,7 @@ func page[T any](q *Request, list []T) ([]T, error) {
 		}
 	}
 	list = list[min(max(bounds["offset"], 0), len(list)):]
-	if limit := bounds["limit"]; limit >= 0 {
+	if limit := bounds["limit"]; limit > 0 {
 		list = list[:min(limit, len(list))]
 	}
 	return append([]T{}, list...), nil // JSON's null would be no list.

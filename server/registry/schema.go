@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/stela-db/stela/internal/schemas"
 )
 
 const formatAvro = "AVRO"
@@ -65,7 +67,7 @@ type schema struct {
 	content
 	id          int32
 	guid        guid
-	fingerprint atomic.Pointer[[32]byte] // nil until the text has been parsed
+	fingerprint atomic.Pointer[schemas.Fingerprint] // nil until the text has been parsed
 }
 
 // A version is a schema's place in a subject. It is immutable.
@@ -131,19 +133,4 @@ func writeMap(h hash.Hash, m map[string]string) {
 	for _, name := range slices.Sorted(maps.Keys(m)) {
 		write(h, name, m[name])
 	}
-}
-
-// wordSum is equal for texts that have the same words in any order and layout. It finds the few schemas of
-// other subjects that may equal a new one, so that a registration does not have to parse all of them.
-func wordSum(text string) (sum uint64) {
-	const prime = 1099511628211 // of FNV
-	var word uint64
-	for i := range len(text) {
-		if c := text[i]; c >= 0x80 || c >= '0' && c <= '9' || c|0x20 >= 'a' && c|0x20 <= 'z' {
-			word = (word ^ uint64(c)) * prime
-		} else {
-			sum, word = sum+word*(word>>32|1), 0
-		}
-	}
-	return sum + word*(word>>32|1)
 }

@@ -23,9 +23,8 @@ type state struct {
 	subjects map[string][]*version // by ascending number
 	ids      map[int32][]*version  // in the order of the log
 	guids    map[guid][]int32
-	alike    map[uint64][]int32 // by wordSum
-	configs  map[string]config  // by subject; "" is the global one
-	modes    map[string]string  // likewise
+	configs  map[string]config // by subject; "" is the global one
+	modes    map[string]string // likewise
 	// spellings has the keys of other registries that differ from Confluent's. A deletion has to remove them all.
 	spellings map[key][]string
 	skipped   int
@@ -39,7 +38,7 @@ type state struct {
 
 func newState(topic record.TopicID) *state {
 	return &state{
-		topic: topic, subjects: map[string][]*version{}, ids: map[int32][]*version{}, guids: map[guid][]int32{}, alike: map[uint64][]int32{},
+		topic: topic, subjects: map[string][]*version{}, ids: map[int32][]*version{}, guids: map[guid][]int32{},
 		configs: map[string]config{}, modes: map[string]string{}, spellings: map[key][]string{}, retired: map[int32]guid{},
 	}
 }
@@ -129,7 +128,7 @@ func (s *state) drop(subject string, number int32) {
 	}
 }
 
-// reindex keeps guids and alike true while the versions of an id change. If another registry has given the id
+// reindex keeps guids true while the versions of an id change. If another registry has given the id
 // to several schemas, the last one counts, as it did there.
 func (s *state) reindex(id int32, change func()) {
 	before := last(s.ids[id])
@@ -140,11 +139,9 @@ func (s *state) reindex(id int32, change func()) {
 	}
 	if before != nil {
 		remove(s.guids, before.guid, id)
-		remove(s.alike, wordSum(before.Text), id)
 	}
 	if after != nil {
 		add(s.guids, after.guid, id)
-		add(s.alike, wordSum(after.Text), id)
 	}
 }
 
@@ -232,16 +229,22 @@ func (s *state) withGUID(g guid) []*version {
 	return versions
 }
 
-// withWordsOf returns one version for each schema that has the words of a text.
-func (s *state) withWordsOf(text string) []*version {
-	sum := wordSum(text)
+// holders returns the version that counts for each id, in no order.
+func (s *state) holders() []*version {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	var versions []*version
-	for _, id := range s.alike[sum] {
-		versions = append(versions, last(s.ids[id]))
+	versions := make([]*version, 0, len(s.ids))
+	for _, uses := range s.ids {
+		versions = append(versions, last(uses))
 	}
 	return versions
+}
+
+// configured returns the subjects that have a config or a mode, even if they have no version.
+func (s *state) configured() []string {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.AppendSeq(slices.Collect(maps.Keys(s.configs)), maps.Keys(s.modes))
 }
 
 // referrers returns the versions that refer to one of some versions of a subject.

@@ -33,7 +33,7 @@ const (
 // New returns the command 'stela schema'.
 func New(g *cli.Globals) *cobra.Command {
 	cmd := cli.NewParent("schema", "List, register, check and delete the schemas in the built-in registry",
-		newList(g), newShow(g), newRegister(g), newCheck(g), newCompatibility(g), newDelete(g))
+		newList(g), newShow(g), newRegister(g), newCheck(g), newCompatibility(g), newCompare(g), newDelete(g))
 	cmd.Long = `The schema registry keeps Avro, Protobuf and JSON schemas. A subject has the
 versions of one schema; that of a topic's values is TOPIC-value. Turn the
 registry on with 'stela cluster config set schema.registry.enable=true'.`

@@ -1,7 +1,9 @@
 package evolution
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,7 +11,7 @@ import (
 	"github.com/twmb/avro"
 )
 
-// An avroCheck follows the specification's schema resolution, and so ignores logical types. The library's own
+// An avroCheck follows the specification's schema resolution, and also compares logical types. The library's own
 // check needs each schema as one text, stops at the first reason and has no bound on its time.
 type avroCheck struct {
 	*check
@@ -72,6 +74,8 @@ func (a *avroCheck) compare(reader, writer *avro.SchemaNode) {
 		} else {
 			a.reject("the reader's %s cannot read the writer's %s", describeAvro(reader), describeAvro(writer))
 		}
+	case misreads(reader, writer):
+		a.reject("the reader's %s would misread the writer's %s; add a field instead", describeLogical(reader), describeLogical(writer))
 	case reader.Type == "array":
 		a.enter("[]")
 		a.compare(reader.Items, writer.Items)
@@ -89,11 +93,28 @@ func (a *avroCheck) compare(reader, writer *avro.SchemaNode) {
 	}
 }
 
-// selectBranch returns the branch that readers use: the one with the writer's full name, or else the first that matches.
+// misreads reports whether a logical type gives the writer's values another meaning. A schema may gain or lose a logical
+// type, because that only says what the values mean. A string is no decimal, though.
+func misreads(reader, writer *avro.SchemaNode) bool {
+	if reader.LogicalType == "" || writer.LogicalType == "" {
+		return reader.Type != writer.Type && strings.HasSuffix(reader.LogicalType+writer.LogicalType, "decimal")
+	}
+	// Some readers round a decimal to their precision.
+	return reader.LogicalType != writer.LogicalType || reader.Scale != writer.Scale || reader.Precision < writer.Precision
+}
+
+func describeLogical(node *avro.SchemaNode) string {
+	if node.LogicalType == "decimal" {
+		return fmt.Sprintf("decimal with precision %d and scale %d", node.Precision, node.Scale)
+	}
+	return cmp.Or(node.LogicalType, node.Type)
+}
+
+// selectBranch returns the branch that readers use: the one with the writer's type and full name, or else the first that matches.
 func (a *avroCheck) selectBranch(union, writer *avro.SchemaNode) (first *avro.SchemaNode) {
 	for i := range union.Branches {
 		if branch := &union.Branches[i]; a.matches(branch, writer) {
-			if branch.Name == writer.Name {
+			if branch.Name == writer.Name && (branch.Name != "" || branch.Type == writer.Type) {
 				return branch
 			}
 			if first == nil {
@@ -162,13 +183,21 @@ func (a *avroCheck) compareField(field *avro.SchemaField, written map[string]*av
 		a.compare(&field.Type, &source.Type)
 	case !field.HasDefault:
 		a.reject("the writer lacks this field, and the reader has no default for it")
-	case !a.fits(field.Default, &field.Type):
+	case !a.defaultFits(field):
 		a.reject("the writer lacks this field, and the reader's default is not a value of its type")
 	}
 }
 
-// fits reports whether a default is a value of a type. Registries accept schemas with wrong defaults, but a
-// reader fails when it needs one.
+// defaultFits reports whether a field's default is a value of its type. Registries hold schemas with wrong defaults,
+// but a reader fails when it needs one.
+func (a *avroCheck) defaultFits(field *avro.SchemaField) bool {
+	if text, isText := field.Default.(string); isText && (field.Type.Type == "float" || field.Type.Type == "double") {
+		_, err := strconv.ParseFloat(text, 64) // JSON has no number for NaN and Infinity.
+		return a.spendOn(nil, text) && err == nil
+	}
+	return a.fits(field.Default, &field.Type)
+}
+
 func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 	a.enter("") // A record's default may need that of its fields without end.
 	defer a.leave()
@@ -187,9 +216,7 @@ func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 		f, err := number.Float64()
 		return err == nil && (node.Type == "long" || f == float64(int32(f)))
 	case "float", "double":
-		a.spendOn(nil, text)
-		_, err := strconv.ParseFloat(text, 64) // JSON has no number for NaN and Infinity.
-		return isNumber || err == nil
+		return isNumber
 	case "string", "bytes", "fixed":
 		return isText
 	case "enum":
@@ -211,6 +238,6 @@ func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 		if item, ok := object[field.Name]; ok {
 			return !a.fits(item, &field.Type)
 		}
-		return !field.HasDefault || !a.fits(field.Default, &field.Type)
+		return !field.HasDefault || !a.defaultFits(&field)
 	})
 }

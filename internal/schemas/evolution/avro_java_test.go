@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -38,6 +39,7 @@ func TestAvroAgreesWithJava(t *testing.T) {
 	for i, verdict := range verdicts {
 		reader, writer := texts[2*i], texts[2*i+1]
 		reasons := mustParse(t, "AVRO", reader).CheckReads(mustParse(t, "AVRO", writer))
+		reasons = slices.DeleteFunc(reasons, func(reason string) bool { return strings.Contains(reason, "would misread") }) // Java ignores logical types.
 		if counts[verdict]++; (verdict == "COMPATIBLE") != (len(reasons) == 0) {
 			t.Fatalf("Java says %s, and the reasons are %q, for the reader\n%s\nand the writer\n%s", verdict, reasons, reader, writer)
 		}

@@ -1,6 +1,7 @@
 package evolution
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -14,6 +15,12 @@ func field(name, kind string) string { return `{"name":"` + name + `","type":` +
 func order(kind string) string { return record("Order", field("a", kind)) }
 
 func enum(rest string) string { return `{"type":"enum","name":"E","symbols":` + rest + `}` }
+
+func logical(kind, name string) string { return `{"type":"` + kind + `","logicalType":"` + name + `"}` }
+
+func scaled(kind string, scale int) string {
+	return fmt.Sprintf(`{"type":%s,"logicalType":"decimal","precision":9,"scale":%d}`, kind, scale)
+}
 
 var avroChanges = []change{
 	{"field with default", record("Order"), order(`["null","int"],"default":null`), "", ""},
@@ -47,8 +54,15 @@ var avroChanges = []change{
 	{"size", `{"type":"fixed","name":"F","size":1}`, `{"type":"fixed","name":"F","size":2}`, "the top level: the reader's fixed F has 2", "the top"},
 	{
 		"decimal", `{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`,
-		`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "", "",
+		`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "", "the top level: the reader's decimal with precision 4",
 	},
+	{"scale", order(scaled(`"bytes"`, 2)), order(scaled(`"bytes"`, 4)), "a: the reader's decimal with precision 9 and scale 4 would misread", "a: the"},
+	{"scale of a fixed", scaled(`"fixed","name":"F","size":8`, 2), scaled(`"fixed","name":"F","size":8`, 0), "the top level: the reader's decimal", "the top"},
+	{"string to decimal", `"string"`, scaled(`"bytes"`, 2), "the top level: the reader's decimal", "the top level: the reader's string"},
+	{"unit", `["null",` + logical("long", "timestamp-millis") + "]", `["null",` + logical("long", "timestamp-nanos") + "]", "the top level: the reader's timestamp-nanos", "the top"},
+	{"wider unit", logical("int", "time-millis"), logical("long", "time-micros"), "the top level: the reader's time-micros would misread", "the top"},
+	{"first logical type", `"long"`, logical("long", "timestamp-millis"), "", ""},
+	{"branch with a unit", logical("int", "date"), "[" + logical("long", "time-micros") + "," + logical("int", "date") + "]", "", "the top"},
 	{"recursion", order(`["null","Order"]`), record("Order", field("a", `["null","Order"]`), field("b", `"int"`)), "b: the writer lacks", ""},
 	{
 		"reference", record("s.P", field("x", `"int"`)) + "---" + order(`"s.P"`), record("s.P", field("x", `"long"`)) + "---" + order(`"s.P"`),
@@ -71,6 +85,10 @@ func TestAvroFingerprints(t *testing.T) {
 		{order(`"double"`)},
 		{order(`"double","default":10`), order(`"double","default":10.0`)},
 		{order(`"double","default":1`)},
+		{order(`"double","default":0.0001`), order(`"double","default":1.0E-4`), "/* Comment. */" + order(`"double","default":"0.0001" // Another.`+"\n")},
+		{`{"type":"array","items":"int"}`, `{"type":"array","name":"list","doc":"x","items":{"type":"int","doc":"y"}}`},
+		{order(record("P")), record("P") + "---" + order(`"P"`)},
+		{record("P", field("x", `"int"`)) + "---" + order(`"P"`)},
 		{order(`"double","doc":"x"`)},
 		{order(`"double","tags":["PII"]`)},
 		{order(enum(`["A","B"]`))},
@@ -80,21 +98,27 @@ func TestAvroFingerprints(t *testing.T) {
 
 func TestInvalidAvro(t *testing.T) {
 	testInvalid(t, "AVRO", map[string]string{
-		``:                            "empty",
-		`{"type":`:                    "not JSON",
-		`"int" x`:                     "more text",
-		`7`:                           "",
-		`null`:                        "",
-		`{}`:                          "",
-		`{"type":"record"}`:           "",
-		`{"type":"array"}`:            "",
-		`["int","int"]`:               "",
-		`[["int"]]`:                   "",
-		record("A", "null"):           "",
-		enum(`["A","A"]`):             "",
-		order(`"Missing"`):            `"Missing"`,
-		order(`["Order","Order"]`):    `"Order" twice`,
-		`P => { ---` + order(`"int"`): `the reference "P"`,
+		``:                                      "empty",
+		`{"type":`:                              "not JSON",
+		`"int" x`:                               "more text",
+		`7`:                                     "",
+		`null`:                                  "",
+		`{}`:                                    "",
+		`{"type":"record"}`:                     "",
+		`{"type":"array"}`:                      "",
+		`{"type":"record","fields":[]}`:         "has no name",
+		record("my-shop.A"):                     `is named "my-shop"`,
+		record("A", field("order-id", `"int"`)): `is named "order-id"`,
+		enum(`["a b"]`):                         `is named "a b"`,
+		order(`"string","default":null`):        "Order.a: the default is not",
+		order(`{"type":["null","int"]}`):        "without the object",
+		`["int","int"]`:                         "",
+		`[["int"]]`:                             "",
+		record("A", "null"):                     "",
+		enum(`["A","A"]`):                       "",
+		order(`"Missing"`):                      `"Missing"`,
+		order(`["Order","Order"]`):              `"Order" twice`,
+		`P => { ---` + order(`"int"`):           `the reference "P"`,
 		record("A", field("a", `"int"`), field("a", `"int"`)): "",
 		record("A", field("a", `"array","items":"int"`)):      `"a" needs an object`,
 		record("A", field("a", `"map","values":"int"`)):       `"a" needs an object`,

@@ -5,6 +5,7 @@
 package evolution
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -36,18 +37,18 @@ func Parse(format string, sources []schemas.Source) (_ schemas.Schema, err error
 	var canonical []byte
 	switch format {
 	case "AVRO":
-		s.model, canonical, err = parseAvro(sources)
+		canonical, err = s.parseAvro(sources)
 	case "PROTOBUF":
 		canonical, err = s.parseProtobuf(sources)
 	case "JSON":
-		s.model, canonical, err = parseJSONSchema(sources)
+		canonical, err = s.parseJSONSchema(sources)
 	default:
 		err = fmt.Errorf("the type %.40q is not AVRO, PROTOBUF or JSON", format)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.fingerprint = sha256.Sum256(append([]byte(format), canonical...))
+	s.fingerprint.Sum = sha256.Sum256(append([]byte(format), canonical...))
 	return s, nil
 }
 
@@ -83,7 +84,10 @@ type model interface {
 
 type schema struct {
 	format, text, serialized string
-	fingerprint              [32]byte
+	portable                 string // empty unless the format is Protobuf
+	fingerprint              schemas.Fingerprint
+	words                    []string
+	flaw                     func() error
 	model                    model
 }
 
@@ -91,7 +95,13 @@ func (s *schema) Text() string { return s.text }
 
 func (s *schema) Serialized() string { return s.serialized }
 
-func (s *schema) Fingerprint() [32]byte { return s.fingerprint }
+func (s *schema) Portable() string { return cmp.Or(s.portable, s.text) }
+
+func (s *schema) Fingerprint() schemas.Fingerprint { return s.fingerprint }
+
+func (s *schema) Words() []string { return s.words }
+
+func (s *schema) Flaw() error { return s.flaw() }
 
 func (s *schema) CheckReads(writer schemas.Schema) []string {
 	other, ok := writer.(*schema)

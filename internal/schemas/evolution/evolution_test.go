@@ -58,7 +58,7 @@ func testChanges(t *testing.T, format string, changes []change) {
 // testFingerprints expects equal fingerprints within each group, and different ones between groups.
 func testFingerprints(t *testing.T, format string, groups [][]string) {
 	t.Helper()
-	seen := map[[32]byte]string{}
+	seen := map[schemas.Fingerprint]string{}
 	for _, group := range groups {
 		first := mustParse(t, format, group[0]).Fingerprint()
 		if other, ok := seen[first]; ok {
@@ -77,7 +77,11 @@ func testFingerprints(t *testing.T, format string, groups [][]string) {
 func testInvalid(t *testing.T, format string, wanted map[string]string) {
 	t.Helper()
 	for text, want := range wanted {
-		if _, err := Parse(format, sourcesOf(text)); err == nil || !strings.Contains(err.Error(), want) {
+		s, err := Parse(format, sourcesOf(text))
+		if err == nil {
+			err = s.Flaw()
+		}
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200s: got %v, want %q", text, err, want)
 		}
 	}

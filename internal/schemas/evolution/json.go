@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -35,40 +37,73 @@ func (d *jsonDecoder) decode(text string) (any, error) {
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("it has more text after its JSON, at byte %d", decoder.InputOffset())
 	}
-	return d.normalize(tree, 0)
+	return tree, d.checkLimits(tree, 0)
 }
 
 var errTooDeep = formats.LimitError(fmt.Sprintf("its JSON is nested more than %d levels deep", maxJSONDepth))
 
-// normalize checks the limits, and turns 1.0 into 1, as clients in JavaScript do.
-func (d *jsonDecoder) normalize(tree any, depth int) (_ any, err error) {
+func (d *jsonDecoder) checkLimits(tree any, depth int) error {
 	if depth > maxJSONDepth {
-		return nil, errTooDeep
+		return errTooDeep
 	}
 	if d.values++; d.values > maxJSONValues {
-		return nil, formats.LimitError(fmt.Sprintf("its JSON has more than %d values", maxJSONValues))
+		return formats.LimitError(fmt.Sprintf("its JSON has more than %d values", maxJSONValues))
 	}
+	var children []any
 	switch node := tree.(type) {
 	case json.Number:
-		digits, exponent, _ := strings.Cut(strings.ToLower(string(node)), "e")
+		_, exponent, _ := strings.Cut(strings.ToLower(string(node)), "e")
 		if power, _ := strconv.Atoi(exponent); len(node) > maxDigits || power > maxDigits || power < -maxDigits {
-			return nil, formats.LimitError(fmt.Sprintf("the number %.20s has more than %d digits", node, maxDigits))
-		}
-		if exponent == "" && strings.Contains(digits, ".") {
-			return json.Number(strings.TrimSuffix(strings.TrimRight(digits, "0"), ".")), nil
+			return formats.LimitError(fmt.Sprintf("the number %.20s has more than %d digits", node, maxDigits))
 		}
 	case []any:
+		children = node
+	case map[string]any:
+		children = slices.Collect(maps.Values(node))
+	}
+	for _, child := range children {
+		if err := d.checkLimits(child, depth+1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mapNumbers replaces the numbers in a tree.
+func mapNumbers(tree any, replace func(json.Number) any) any {
+	switch node := tree.(type) {
+	case json.Number:
+		return replace(node)
+	case []any:
 		for i := range node {
-			if node[i], err = d.normalize(node[i], depth+1); err != nil {
-				return nil, err
-			}
+			node[i] = mapNumbers(node[i], replace)
 		}
 	case map[string]any:
 		for key := range node {
-			if node[key], err = d.normalize(node[key], depth+1); err != nil {
-				return nil, err
-			}
+			node[key] = mapNumbers(node[key], replace)
 		}
 	}
-	return tree, nil
+	return tree
+}
+
+// spellExactly gives equal numbers one spelling, since JavaScript prints 1.0 as 1, and Java 0.0000001 as 1E-7.
+func spellExactly(number json.Number) any {
+	const maxZeros = 20
+	mantissa, exponent, _ := strings.Cut(strings.ToLower(string(number)), "e")
+	unsigned := strings.TrimPrefix(mantissa, "-")
+	whole, fraction, _ := strings.Cut(unsigned, ".")
+	padded := strings.TrimLeft(whole+fraction, "0")
+	digits, sign := strings.TrimRight(padded, "0"), mantissa[:len(mantissa)-len(unsigned)]
+	power, _ := strconv.Atoi(exponent)
+	switch power += len(padded) - len(digits) - len(fraction); {
+	case digits == "":
+		return json.Number("0")
+	case power >= 0 && power <= maxZeros:
+		return json.Number(sign + digits + strings.Repeat("0", power))
+	case power < 0 && -power < len(digits):
+		return json.Number(sign + digits[:len(digits)+power] + "." + digits[len(digits)+power:])
+	case power < 0 && -power <= maxZeros:
+		return json.Number(sign + "0." + strings.Repeat("0", -power-len(digits)) + digits)
+	}
+	return json.Number(fmt.Sprint(sign, digits, "e", power))
 }

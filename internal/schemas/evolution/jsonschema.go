@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -32,19 +33,24 @@ type jsonModel struct {
 	digest [32]byte // of all sources
 }
 
-func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err error) {
+func (s *schema) parseJSONSchema(sources []schemas.Source) (canonical []byte, err error) {
 	l, digest := jsonLinker{sources: sources, documents: make([]any, len(sources)), addresses: map[string]bool{}}, sha256.New()
 	var decoder jsonDecoder
 	for i, source := range sources {
 		if l.documents[i], err = decoder.decode(source.Text); err != nil {
-			return nil, nil, inSource(sources, i, err)
+			return nil, inSource(sources, i, err)
 		}
+		l.documents[i] = mapNumbers(l.documents[i], spellExactly)
 		if canonical, err = json.Marshal(l.documents[i]); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
+		s.words = propertiesOf(l.documents[i])
 		if err := l.prepare(l.documents[i], i, l.targets(i), 0); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
+		var flaw error
+		l.documents[i], flaw = mendSource(l.documents[i], canonical)
+		s.flaw = func() error { return flaw } // Only that of the last source counts.
 		fmt.Fprintf(digest, "%q %d %s", source.Name, source.References, canonical)
 	}
 	// Generators such as pydantic name no draft, so the newest one that fits applies.
@@ -52,7 +58,8 @@ func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err e
 	for _, draft := range []*jsonschema.Draft{jsonschema.Draft2020, jsonschema.Draft7, jsonschema.Draft4} {
 		var problem error
 		if compiled, problem = l.compile(draft); problem == nil {
-			return jsonModel{converter{}.convert(compiled), [32]byte(digest.Sum(nil))}, canonical, nil
+			s.model = jsonModel{converter{}.convert(compiled), [32]byte(digest.Sum(nil))}
+			return canonical, nil
 		}
 		if err == nil {
 			err = l.explain(problem)
@@ -61,7 +68,14 @@ func parseJSONSchema(sources []schemas.Source) (_ model, canonical []byte, err e
 			break
 		}
 	}
-	return nil, nil, err
+	return nil, err
+}
+
+// propertiesOf returns the names of the properties at the top level of a schema.
+func propertiesOf(document any) []string {
+	object, _ := document.(map[string]any)
+	properties, _ := object["properties"].(map[string]any)
+	return slices.Collect(maps.Keys(properties))
 }
 
 // A jsonLinker prepares the sources of a JSON schema for the library.
@@ -146,7 +160,9 @@ func (l *jsonLinker) prepare(tree any, source int, target func(string) (int, boo
 		l.addresses[fmt.Sprint(source, " ", reference)] = true
 		address, fragment, _ := strings.Cut(reference, "#")
 		if i, ok := target(address); ok {
-			object["$ref"] = fmt.Sprint(sourceScheme, i, "#", fragment)
+			object["$ref"] = fmt.Sprint(sourceScheme, i, "#", findDefinition(l.documents[i], fragment))
+		} else if address == "" {
+			object["$ref"] = "#" + findDefinition(l.documents[source], fragment)
 		}
 	}
 	// OpenAPI's discriminator, which pydantic writes, names a property that every value has.
@@ -171,6 +187,18 @@ func (l *jsonLinker) prepare(tree any, source int, target func(string) (int, boo
 		}
 	}
 	return nil
+}
+
+// findDefinition corrects a pointer into $defs whose target is in definitions, as Confluent's registry does.
+func findDefinition(document any, pointer string) string {
+	object, _ := document.(map[string]any)
+	defs, _ := object["$defs"].(map[string]any)
+	definitions, _ := object["definitions"].(map[string]any)
+	rest, ok := strings.CutPrefix(pointer, "/$defs/")
+	if name, _, _ := strings.Cut(rest, "/"); ok && defs[name] == nil && definitions[name] != nil {
+		return "/definitions/" + rest
+	}
+	return pointer
 }
 
 // A writtenPattern is a regular expression that is not compiled, since Go lacks some of JavaScript's syntax.

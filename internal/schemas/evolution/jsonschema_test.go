@@ -114,20 +114,43 @@ func TestJSONChanges(t *testing.T) { testChanges(t, "JSON", jsonChanges) }
 func TestJSONFingerprints(t *testing.T) {
 	testFingerprints(t, "JSON", [][]string{
 		{`{"type":"number","minimum":1}`, ` {"minimum": 1.0, "type": "\u006eumber"}`},
-		{`{"type":"number","minimum":10}`},
+		{`{"type":"number","minimum":10}`, `{"type":"number","minimum":1E+1}`},
+		{`{"minimum":-0.0000001}`, `{"minimum":-1E-7}`},
+		{`{"minimum":1.5e30}`, `{"minimum":1500000000000000000000000000000.0}`},
 		{`{"type":"number","minimum":1,"title":"x"}`},
 		{`{"type":"number","minimum":1,"$schema":"x"}`},
 		{`true`},
 	})
 }
 
+// Confluent's registry holds such schemas, and their next versions have the same slips.
+func TestSlipsDoNotKeepASchemaFromEvolving(t *testing.T) {
+	for _, slip := range []string{
+		`{"type":"string","examples":"A-1"}`, `{"required":["a","a"]}`, `{"enum":["S","M","M"]}`, `{"enum":[]}`, `{"type":["null","null"]}`,
+		`{"type":"string","required":true}`, `{"required":[]}`, `{"allOf":[]}`, `{"description":null,"deprecated":"yes"}`, `{"minLength":-1}`,
+		`{"definitions":{"unused":{"type":"text"}}}`, `{"$ref":"#/$defs/d"}`, `{"items":{"$id":"#/x"},"not":{"$id":"#/x"}}`, `{"dependencies":{"a":["b","b"]}}`,
+	} {
+		for _, draft := range []string{"draft-04", "draft-07", "draft/2020-12"} {
+			text := func(more string) string {
+				return with(closed(`"s":`+slip+more), `"definitions":{"d":{}},"$schema":"http://json-schema.org/`+draft+`/schema#"`)
+			}
+			if err := mustParse(t, "JSON", text("")).Flaw(); err != nil {
+				t.Errorf("%s: %v", slip, err)
+			}
+			testChanges(t, "JSON", []change{{"", text(""), text("," + stringA), "", "a: the writer may have"}})
+		}
+	}
+}
+
 func TestInvalidJSONSchemas(t *testing.T) {
 	testInvalid(t, "JSON", map[string]string{
-		`{`:                                 "not JSON",
-		`[]`:                                "want boolean or object",
-		open(`"a":{"type":"text"}`):         "at '/properties/a/type'",
-		`{"$ref":"#/definitions/missing"}`:  "/definitions/missing",
-		`{"$ref":"p.json"}`:                 `no reference is named "p.json"`,
-		`p =>{"required":7}---{"$ref":"p"}`: "p at '/required'",
+		`{`:                                "not JSON",
+		`[]`:                               "an object or a boolean",
+		open(`"a":{"type":"text"}`):        "at '/properties/a/type'",
+		`{"$ref":"#/definitions/missing"}`: "/definitions/missing",
+		`{"$ref":"p.json"}`:                `no reference is named "p.json"`,
+		`{"required":7}`:                   "at '/required'",
+		`{"definitions":{"a":{"minimum":"1"}},"$ref":"#/definitions/a"}`:                                   "at '/definitions/a/minimum'",
+		`p =>{"$schema":"http://json-schema.org/draft-07/schema#","exclusiveMinimum":true}---{"$ref":"p"}`: "p at '/exclusiveMinimum'",
 	})
 }

@@ -1,19 +1,18 @@
 package evolution
 
 import (
-	"cmp"
 	"encoding/base64"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
-	"github.com/bufbuild/protocompile/linker"
+	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/protoutil"
+	"github.com/bufbuild/protocompile/reporter"
 	"github.com/bufbuild/protocompile/walk"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/internal/schemas/formats"
@@ -27,26 +26,29 @@ type protobufModel struct {
 }
 
 // linkText links a text in the place of the last source. Its name appears in errors, and replaces no reference's.
-func linkText(sources []schemas.Source, text string) (_ linker.File, isWhole bool, _ error) {
+func linkText(sources []schemas.Source, text string) (*formats.ProtobufFile, error) {
 	sources = slices.Clone(sources)
 	sources[len(sources)-1] = schemas.Source{Name: "<schema>", Text: text, Version: math.MaxInt}
 	if err := checkSize(sources); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	return formats.LinkProtobuf(sources)
 }
 
 func (s *schema) parseProtobuf(sources []schemas.Source) (canonical []byte, err error) {
 	// Every declaration has a semicolon or a brace, so no text of a schema is base64.
-	if descriptor, notBase64 := base64.StdEncoding.DecodeString(strings.TrimSpace(s.text)); notBase64 == nil {
-		if s.text, err = printDescriptor(sources, descriptor); err != nil {
+	received, notBase64 := base64.StdEncoding.DecodeString(strings.TrimSpace(s.text))
+	if notBase64 == nil {
+		if s.text, err = printDescriptor(sources, received); err != nil {
 			return nil, err
 		}
 	}
-	file, isWhole, err := linkText(sources, s.text)
+	linked, err := linkText(sources, s.text)
 	if err != nil {
 		return nil, err
 	}
+	file, flaw := linked.File, linked.Flaw
+	s.flaw = func() error { return flaw }
 	m := &protobufModel{
 		file: file, messages: map[protoreflect.FullName]protoreflect.MessageDescriptor{},
 		extensions: map[protoreflect.FullName][]protoreflect.FieldDescriptor{},
@@ -55,20 +57,32 @@ func (s *schema) parseProtobuf(sources []schemas.Source) (canonical []byte, err 
 		return nil, err
 	}
 	declared := proto.CloneOf(protoutil.ProtoFromFileDescriptor(file))
-	declared.Name = new("default") // Confluent's registry uses this name.
+	declared.Name = new("default")                           // Confluent's registry uses this name.
+	x := indexer{text: strings.TrimPrefix(s.text, "\uFEFF")} // The parser's offsets leave out a byte order mark.
+	if x.parsed, err = parser.ResultFromAST(linked.Tree, false, reporter.NewHandler(nil)); err != nil {
+		return nil, err
+	}
+	if portable := x.file(declared); portable != x.text {
+		s.portable = portable
+	}
+	if notBase64 == nil { // A descriptor has only the compiler's indexes.
+		x.declared = x.compiled
+	}
+	s.fingerprint.Compiled, s.fingerprint.Declared = digestOf(x.compiled), digestOf(x.declared)
 	marshal := proto.MarshalOptions{Deterministic: true}.Marshal
 	descriptor, err := marshal(declared)
 	if err != nil {
 		return nil, fmt.Errorf("serialize its descriptor: %w", err)
 	}
 	s.model, s.serialized = m, base64.StdEncoding.EncodeToString(descriptor)
-	if !isWhole { // Only the text tells schemas apart that differ in the missing options.
-		return []byte(s.text), nil
-	}
-	if err := normalizeFile(declared); err != nil {
+	if s.words, err = normalizeFile(declared); err != nil {
 		return nil, err
 	}
-	return marshal(declared)
+	if canonical, err = marshal(declared); err != nil || linked.IsWhole {
+		return canonical, err
+	}
+	missing, err := customOptions(x.parsed)
+	return append(canonical, missing...), err
 }
 
 func (m *protobufModel) index(file protoreflect.FileDescriptor, seen map[string]bool) error {
@@ -88,26 +102,6 @@ func (m *protobufModel) index(file protoreflect.FileDescriptor, seen map[string]
 		case protoreflect.FieldDescriptor:
 			if owner := d.ContainingMessage().FullName(); d.IsExtension() {
 				m.extensions[owner] = append(m.extensions[owner], d)
-			}
-		}
-		return nil
-	})
-}
-
-// normalizeFile sorts imports and fields. It keeps the order of messages, because records refer to it.
-func normalizeFile(file *descriptorpb.FileDescriptorProto) error {
-	for _, i := range file.GetPublicDependency() {
-		file.Dependency[i] += " public"
-	}
-	file.PublicDependency, file.WeakDependency = nil, nil
-	slices.Sort(file.GetDependency())
-	return walk.DescriptorProtos(file, func(_ protoreflect.FullName, declaration proto.Message) error {
-		switch d := declaration.(type) {
-		case *descriptorpb.DescriptorProto:
-			slices.SortFunc(d.GetField(), func(a, b *descriptorpb.FieldDescriptorProto) int { return cmp.Compare(a.GetNumber(), b.GetNumber()) })
-		case *descriptorpb.FieldDescriptorProto:
-			if proto.Size(d.GetOptions()) == 0 { // The option json_name leaves an empty message behind.
-				d.Options = nil
 			}
 		}
 		return nil

@@ -40,7 +40,7 @@ func printDescriptor(sources []schemas.Source, serialized []byte) (string, error
 	for _, path := range declared.GetDependency() {
 		imports = fmt.Appendf(imports, "import %q;", path)
 	}
-	importer, _, err := linkText(sources, string(imports))
+	importer, err := linkText(sources, string(imports))
 	if err != nil {
 		return "", err
 	}
@@ -48,7 +48,7 @@ func printDescriptor(sources []schemas.Source, serialized []byte) (string, error
 	for i, message := range declared.GetMessageType() {
 		placeMembers(declared.GetSourceCodeInfo(), message, []int32{messagesInFile, int32(i)})
 	}
-	file, err := protodesc.NewFile(declared, linker.ResolverFromFile(importer))
+	file, err := protodesc.NewFile(declared, linker.ResolverFromFile(importer.File))
 	if err != nil {
 		return "", fmt.Errorf("its descriptor is invalid: %w", err)
 	}

@@ -17,18 +17,18 @@ import (
 
 func TestCompatibleProtobufReadsValues(t *testing.T) {
 	checkPairs(t, "PROTOBUF", generateProtobuf, func(t *rapid.T, reader, writer string, random *rand.Rand) string {
-		read, _, err := formats.LinkProtobuf(sourcesOf(reader))
-		written, _, other := formats.LinkProtobuf(sourcesOf(writer))
+		read, err := formats.LinkProtobuf(sourcesOf(reader))
+		written, other := formats.LinkProtobuf(sourcesOf(writer))
 		if err != nil || other != nil {
 			t.Fatal(err, other)
 		}
 		for range 20 {
-			value := generateMessage(written.Messages().Get(random.IntN(written.Messages().Len())), random, 2)
+			value := generateMessage(written.File.Messages().Get(random.IntN(written.File.Messages().Len())), random, 2)
 			data, err := proto.Marshal(value)
 			if err != nil {
 				t.Fatal(err)
 			}
-			kind := read.Messages().ByName(value.Descriptor().Name())
+			kind := read.File.Messages().ByName(value.Descriptor().Name())
 			if kind == nil {
 				return "the message " + string(value.Descriptor().Name())
 			}

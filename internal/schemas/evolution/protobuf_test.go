@@ -102,6 +102,18 @@ func TestProtobufFingerprints(t *testing.T) {
 		{message("int32 a_b = 1 [(confluent.field_meta).tags = 'PII']; M m = 2;")},
 		{message("int32 a_b = 1 [(unknown) = 1]; M m = 2;")},
 		{message("int32 a_b = 1 [(unknown) = 2]; M m = 2;")},
+		{
+			message("int32 a = 1 [(u).x.y = 'z', (u).list = 1, (u).list = 2];"),
+			message(`/* Comment. */ int32 a = 1 [(u) = { list: [1, 2], x { y: "z" } }];`),
+		},
+		{
+			message("message L {} oneof p { int32 c = 3; } optional int32 b = 2; oneof o { int32 a = 1; } map<int32, L> z = 5; map<int32, L> y = 4; reserved 9, 7;"),
+			message("reserved 7; reserved 9; message L {} map<int32, L> y = 4; map<int32, L> z = 5; optional int32 b = 2; oneof o { int32 a = 1; } oneof p { int32 c = 3; }"),
+		},
+		{
+			`edition = "2023"; option features.field_presence = IMPLICIT; message M { string a = 1; }`,
+			`option features = { field_presence: IMPLICIT }; message M { optional string a = 1; }`,
+		},
 		{proto3 + "message A {} message B {}"},
 		{proto3 + "message B {} message A {}"},
 		{
@@ -142,7 +154,8 @@ func TestDescriptorsSurviveTheirText(t *testing.T) {
 			references += "---"
 		}
 		printed := mustParse(t, "PROTOBUF", references+original.Serialized())
-		if printed.Fingerprint() != original.Fingerprint() || !strings.Contains(printed.Text(), "message M {") {
+		want := original.Fingerprint()
+		if want.Declared = want.Compiled; printed.Fingerprint() != want || !strings.Contains(printed.Text(), "message M {") {
 			t.Errorf("%s came back as\n%s", text, printed.Text())
 		}
 		if _, err := formats.Compile("PROTOBUF", sourcesOf(references+printed.Text())); err != nil {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	_ "github.com/bufbuild/protocompile" // It registers the files below google/protobuf.
+	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/options"
 	"github.com/bufbuild/protocompile/parser"
@@ -38,6 +39,10 @@ type protobufLinker struct {
 	linked  map[string]linker.File // nil while the file's imports are linked
 	symbols linker.Symbols
 	missing []string // the quoted paths of the imports that have no reference
+
+	// These belong to the file that was linked last, which follows its imports.
+	tree *ast.FileNode
+	flaw error
 }
 
 // file returns a linked file. An import never reads a file of the node.
@@ -68,11 +73,22 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := parser.ResultFromAST(tree, l.detail != forDecoding, reporter.NewHandler(reporter.NewReporter(allowMapEntries, nil)))
+	var found findings
+	parsed, err := parser.ResultFromAST(tree, true, reporter.NewHandler(reporter.NewReporter(found.note, nil)))
 	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
+	if found.flaw != nil { // Without validation, the parser reports only what leaves the descriptor incomplete.
+		if _, err := parser.ResultFromAST(tree, false, handler); err != nil {
+			return nil, err
+		}
+	}
 	declared := parsed.FileDescriptorProto()
+	if found.hasFeatures && tree.Syntax == nil {
+		declared.Syntax, declared.Edition = new("editions"), descriptorpb.Edition_EDITION_2023.Enum()
+	} else if found.hasFeatures {
+		found.flaw = errors.New("the option features needs an edition; replace the line with the syntax")
+	}
 	// Kafka Connect uses Confluent's options without importing them.
 	if l.dropOptions(declared.ProtoReflect()) && path != confluentMeta && !slices.Contains(declared.GetDependency(), confluentMeta) {
 		declared.Dependency = append(declared.Dependency, confluentMeta)
@@ -88,21 +104,33 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 		return nil, fmt.Errorf("%w (no reference is named %.200s)", err, strings.Join(l.missing, " or "))
 	}
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(found.flaw, err)
 	}
 	if _, err := options.InterpretOptions(file, handler); err != nil {
 		return nil, err
 	}
 	file.RemoveAST()
+	l.tree, l.flaw = tree, found.flaw
 	return file, nil
 }
 
-// allowMapEntries ignores the error for the entries of a map that are spelled out, as Confluent's Java serializer does.
-func allowMapEntries(err reporter.ErrorWithPos) error {
-	if strings.Contains(err.Error(), "map_entry option should not be set") {
-		return nil
+// findings collects what the parser's validation says about a file.
+type findings struct {
+	flaw        error
+	hasFeatures bool // in a file that names no edition
+}
+
+// note accepts two ways in which Confluent's Java serializer prints files: it spells out the entries of maps, and it
+// leaves out the line with the edition.
+func (f *findings) note(err reporter.ErrorWithPos) error {
+	switch text := err.Error(); {
+	case strings.Contains(text, "map_entry option should not be set"):
+	case strings.Contains(text, "'features' may only be used with editions but file uses proto2"):
+		f.hasFeatures = true
+	case f.flaw == nil:
+		f.flaw = err
 	}
-	return err
+	return nil
 }
 
 // dropOptions removes from a declaration what the linker's detail leaves out, and reports whether an option of

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/linker"
 	_ "google.golang.org/genproto/googleapis/type/calendarperiod"
 	_ "google.golang.org/genproto/googleapis/type/color"
@@ -37,7 +38,8 @@ var confluentFiles = map[string]string{
 	"confluent/type/variant.proto": `syntax = "proto3"; package confluent.type;
 		message Variant { bytes metadata = 1; bytes value = 2; }`,
 	confluentMeta: `syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
-		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; repeated Rule rules = 4; }
+		message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
 		extend google.protobuf.FileOptions { Meta file_meta = 1088; }
 		extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
 		extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -45,17 +47,24 @@ var confluentFiles = map[string]string{
 		extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }`,
 }
 
-// LinkProtobuf validates the last source and returns its file. If custom options cannot be resolved, it leaves
-// them out, and isWhole is false.
-func LinkProtobuf(sources []schemas.Source) (file linker.File, isWhole bool, err error) {
-	if file, err = linkProtobuf(sources, withAllOptions); err == nil || errors.Is(err, schemas.ErrTooLarge) {
-		return file, true, err
-	}
-	file, err = linkProtobuf(sources, withKnownOptions)
-	return file, false, err
+// A ProtobufFile is the last source of a schema.
+type ProtobufFile struct {
+	File    linker.File
+	Tree    *ast.FileNode
+	IsWhole bool  // It is false if custom options could not be resolved, and are left out of File.
+	Flaw    error // the first rule of the language that the file breaks, although it can be linked
 }
 
-func linkProtobuf(sources []schemas.Source, detail detail) (linker.File, error) {
+// LinkProtobuf validates the last source and returns its file.
+func LinkProtobuf(sources []schemas.Source) (*ProtobufFile, error) {
+	file, err := linkProtobuf(sources, withAllOptions)
+	if err == nil || errors.Is(err, schemas.ErrTooLarge) {
+		return file, err
+	}
+	return linkProtobuf(sources, withKnownOptions)
+}
+
+func linkProtobuf(sources []schemas.Source, detail detail) (*ProtobufFile, error) {
 	l := protobufLinker{detail: detail, sources: map[string]schemas.Source{}, linked: map[string]linker.File{}}
 	tokensLeft := maxTokens
 	for _, source := range sources {
@@ -71,14 +80,16 @@ func linkProtobuf(sources []schemas.Source, detail detail) (linker.File, error) 
 			l.sources[source.Name] = source
 		}
 	}
-	return l.file(sources[len(sources)-1].Name)
+	file, err := l.file(sources[len(sources)-1].Name)
+	return &ProtobufFile{File: file, Tree: l.tree, IsWhole: detail == withAllOptions, Flaw: l.flaw}, err
 }
 
 func compileProtobuf(sources []schemas.Source) (converter, error) {
-	file, err := linkProtobuf(sources, forDecoding)
+	linked, err := linkProtobuf(sources, forDecoding)
 	if err != nil {
 		return nil, err
 	}
+	file := linked.File
 	types := linker.ResolverFromFile(file)
 	return func(w *writer, data []byte) {
 		r := protobufReader{writer: w, types: types}

@@ -1,0 +1,174 @@
+package evolution
+
+import (
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+
+	"github.com/bufbuild/protocompile/ast"
+	"github.com/bufbuild/protocompile/parser"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+)
+
+// A record names a nested message by its index, and clients count in two ways. The compiler adds an implicit message for
+// each map and each group, which generated code counts. Confluent's Java client counts the messages that the text declares.
+//
+// Both agree if no implicit message precedes a declared one. A text can always be written like that: its messages move
+// to the top of their parent, and an empty placeholder takes the index of each implicit message among them. Spelling
+// out the entries of the maps would do for Java, but protoc and the clients for Go reject such a text.
+
+// placeholderSuffix follows the name of an implicit message in that of its placeholder.
+const placeholderSuffix = "_"
+
+type messageProto = descriptorpb.DescriptorProto
+
+// implicitMessages returns the nested messages that belong to a map or a group, by name.
+func implicitMessages(parent *messageProto) map[string]*messageProto {
+	groups, implicit := map[string]bool{}, map[string]*messageProto{}
+	for _, field := range parent.GetField() {
+		if field.GetType() == descriptorpb.FieldDescriptorProto_TYPE_GROUP {
+			groups[shortName(field.GetTypeName())] = true
+		}
+	}
+	for _, nested := range parent.GetNestedType() {
+		if nested.GetOptions().GetMapEntry() || groups[nested.GetName()] {
+			implicit[nested.GetName()] = nested
+		}
+	}
+	return implicit
+}
+
+// withoutPlaceholders returns a message's nested messages, with each implicit one at the index of its placeholder.
+func withoutPlaceholders(parent *messageProto) []*messageProto {
+	implicit, list := implicitMessages(parent), slices.Clone(parent.GetNestedType())
+	moved := map[*messageProto]int{}
+	for i, nested := range list {
+		name, hasSuffix := strings.CutSuffix(nested.GetName(), placeholderSuffix)
+		if original := implicit[name]; hasSuffix && original != nil && len(nested.GetField())+len(nested.GetNestedType())+len(nested.GetEnumType()) == 0 {
+			list[i], moved[original] = original, i
+		}
+	}
+	kept := list[:0]
+	for i, nested := range list {
+		if place, ok := moved[nested]; !ok || place == i {
+			kept = append(kept, nested)
+		}
+	}
+	return kept
+}
+
+// isPlaceholder reports whether a message only keeps the indexes of later ones, so that no record has its type.
+func isPlaceholder(message protoreflect.MessageDescriptor) bool {
+	name, hasSuffix := strings.CutSuffix(string(message.Name()), placeholderSuffix)
+	parent, isNested := message.Parent().(protoreflect.MessageDescriptor)
+	return hasSuffix && isNested && message.Fields().Len()+message.Messages().Len() == 0 && parent.Messages().ByName(protoreflect.Name(name)) != nil
+}
+
+// An indexer finds the indexes of a file's nested messages, and writes the text in which all clients find the compiler's.
+type indexer struct {
+	text               string
+	parsed             parser.Result // of text, and not linked
+	compiled, declared []int         // the indexes of all but the implicit messages and the placeholders, in their order
+}
+
+// An edit replaces a part of the text.
+type edit struct {
+	from, to int
+	text     string
+}
+
+func digestOf(indexes []int) uint64 {
+	digest := fnv.New64a()
+	fmt.Fprint(digest, indexes)
+	return digest.Sum64()
+}
+
+// file returns the portable text. It also removes the placeholders from the linked file.
+func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
+	var edits []edit
+	for i, message := range linked.GetMessageType() {
+		edits = append(edits, x.message(message, x.parsed.FileDescriptorProto().GetMessageType()[i]))
+	}
+	return x.apply(0, len(x.text), edits)
+}
+
+// message returns the edit that gives a declared message its portable text.
+func (x *indexer) message(linked, unlinked *messageProto) edit {
+	implicit, order := implicitMessages(linked), withoutPlaceholders(linked)
+	indexes := make(map[*messageProto]int, len(order))
+	for i, nested := range order {
+		indexes[nested] = i
+	}
+	var edits []edit // one for each declared message that is not implicit
+	texts, declared, needed := make([]string, len(order)), 0, 0
+	followsImplicit, mustMove := false, false
+	for i, nested := range linked.GetNestedType() {
+		source := unlinked.GetNestedType()[i]
+		node, isDeclared := x.parsed.MessageNode(source).(*ast.MessageNode)
+		switch index, isKept := indexes[nested]; {
+		case !isKept:
+			edits = append(edits, x.keep(node))
+		case !isDeclared || implicit[nested.GetName()] != nil:
+			followsImplicit = true
+			texts[index] = fmt.Sprintf("message %s%s {} /* keeps the indexes below, which records use */", nested.GetName(), placeholderSuffix)
+		default:
+			x.compiled, x.declared = append(x.compiled, index), append(x.declared, declared)
+			edits = append(edits, x.message(nested, source))
+			texts[index], needed, mustMove = edits[len(edits)-1].text, index+1, followsImplicit
+		}
+		if isDeclared {
+			declared++
+		}
+	}
+	linked.NestedType = order
+	node := x.parsed.MessageNode(unlinked).(*ast.MessageNode)
+	if mustMove {
+		edits = x.moveUp(node, edits, texts[:needed])
+	}
+	whole := x.keep(node)
+	whole.text = x.apply(whole.from, whole.to, edits)
+	return whole
+}
+
+// moveUp returns the edits that remove a message's nested messages, and put some texts at its top.
+func (x *indexer) moveUp(node *ast.MessageNode, nested []edit, texts []string) []edit {
+	first := x.keep(node.Decls[0]).from
+	space := x.text[x.spaceBefore(first):first]
+	top := x.keep(node.OpenBrace).to
+	edits := []edit{{top, top, space + strings.Join(texts, space)}}
+	for _, e := range nested {
+		// The line break before a message may end a comment, so it goes only if another one follows.
+		if rest := strings.TrimLeft(x.text[e.to:], " \t\r"); strings.HasPrefix(rest, "\n") {
+			e.from = x.spaceBefore(e.from)
+		}
+		edits = append(edits, edit{e.from, e.to, ""})
+	}
+	return edits
+}
+
+func (x *indexer) spaceBefore(offset int) int {
+	return len(strings.TrimRight(x.text[:offset], " \t\r\n"))
+}
+
+// keep returns the edit that leaves a node and the comments before it as they are.
+func (x *indexer) keep(node ast.Node) edit {
+	info := x.parsed.AST().NodeInfo(node)
+	from, to := info.Start().Offset, info.Start().Offset+len(info.RawText())
+	if comments := info.LeadingComments(); comments.Len() > 0 {
+		from = comments.Index(0).Start().Offset
+	}
+	return edit{from, to, x.text[from:to]}
+}
+
+// apply returns a part of the text with some edits, which are in its order.
+func (x *indexer) apply(from, to int, edits []edit) string {
+	var text strings.Builder
+	for _, e := range edits {
+		text.WriteString(x.text[from:e.from])
+		text.WriteString(e.text)
+		from = e.to
+	}
+	return text.String() + x.text[from:to]
+}

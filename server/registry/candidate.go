@@ -1,0 +1,179 @@
+package registry
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stela-db/stela/internal/schemas"
+)
+
+// A candidate is the schema of a request. It is parsed only when its text does not decide.
+type candidate struct {
+	content
+	registry *Registry
+	request  *Request
+	state    *state
+
+	// These are set by parse.
+	parsed       schemas.Schema
+	isDescriptor bool
+}
+
+// candidate returns a submission with numbers for the references that name the latest version.
+func (r *Registry) candidate(q *Request, s *state, body *submission) *candidate {
+	c := &candidate{content: body.content, registry: r, request: q, state: s}
+	c.References = slices.Clone(c.References)
+	for i, to := range c.References {
+		if v := last(live(s.versions(to.Subject))); to.Version == latest && v != nil {
+			c.References[i].Version = v.number
+		}
+	}
+	return c
+}
+
+// parse also replaces the text with the one to store.
+func (c *candidate) parse() (err error) {
+	if c.parsed == nil {
+		if c.parsed, err = c.registry.parse(c.request, c.state, &c.content); err != nil {
+			return err
+		}
+		c.isDescriptor, c.Text = c.Type == formatProtobuf && c.parsed.Text() != c.Text, c.parsed.Text()
+	}
+	return nil
+}
+
+// among returns the version that has the candidate's schema, or nil. It prefers the exact text, then the same
+// fingerprint and references, and among equals the newest.
+func (c *candidate) among(versions []*version) (found *version, _ error) {
+	// A class that Java generates from an Avro schema contains the types of its references, and names none.
+	versions = filter(versions, func(v *version) bool { return v.Type == c.Type && (len(c.References) == 0 || c.hasReferencesOf(v)) })
+	if v := last(filter(versions, func(v *version) bool { return v.Text == c.Text && c.hasReferencesOf(v) })); v != nil && !c.isDescriptor {
+		return v, nil
+	}
+	if err := c.parse(); err != nil {
+		return nil, err
+	}
+	wanted := c.parsed.Fingerprint()
+	for _, v := range slices.Backward(versions) {
+		switch its, err := c.fingerprintOf(v); {
+		case isSchemaFault(err): // Another registry has accepted it.
+		case err != nil:
+			return nil, err
+		case its == wanted && c.hasReferencesOf(v):
+			return v, nil
+		case its.Matches(wanted), its.Sum == wanted.Sum && c.skipsMaps():
+			found = cmp.Or(found, v)
+		}
+	}
+	return found, nil
+}
+
+func (c *candidate) fingerprintOf(v *version) (schemas.Fingerprint, error) {
+	if v.fingerprint.Load() == nil {
+		parsed, err := c.registry.parse(c.request, c.state, &v.content)
+		if err != nil {
+			return schemas.Fingerprint{}, err
+		}
+		v.fingerprint.Store(new(parsed.Fingerprint()))
+	}
+	return *v.fingerprint.Load(), nil
+}
+
+func (c *candidate) hasReferencesOf(v *version) bool {
+	lacks := func(list []reference) func(reference) bool {
+		return func(r reference) bool { return !slices.Contains(list, r) }
+	}
+	return !slices.ContainsFunc(c.References, lacks(v.References)) && !slices.ContainsFunc(v.References, lacks(c.References))
+}
+
+// skipsMaps reports whether the parsed candidate may come from a Java serializer with normalize.schemas=true, which
+// leaves the entries of maps out of its message indexes, whatever its text says.
+func (c *candidate) skipsMaps() bool { return c.request.flag("normalize") && !c.isDescriptor }
+
+// makePortable gives a parsed candidate the text in which all clients find the same message indexes.
+func (c *candidate) makePortable() (err error) {
+	text := c.parsed.Portable()
+	if text == c.Text || c.skipsMaps() && c.parsed.Fingerprint().IsAmbiguous() || !c.registry.config.Log.AllowsPlaceholders() {
+		return nil
+	}
+	c.Text = text
+	c.parsed, err = c.registry.parse(c.request, c.state, &c.content)
+	return err
+}
+
+// clarifies reports whether the candidate should follow an equal version, because the text of that one would make some
+// clients take its records for another message. Only the latest version is replaced, so a subject never goes back.
+func (c *candidate) clarifies(v *version) bool {
+	if c.parsed == nil || c.parsed.Fingerprint().IsAmbiguous() || c.skipsMaps() || !v.fingerprint.Load().IsAmbiguous() {
+		return false
+	}
+	mode, _ := c.registry.checkWritable(c.state, v.subject)
+	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && c.registry.config.Log.AllowsPlaceholders()
+}
+
+// alike returns the versions of all subjects that may have the parsed candidate's schema and references. It spares
+// a registration from parsing every stored schema.
+func (c *candidate) alike() []*version {
+	wanted, words := c.parsed.Fingerprint().Sum, c.parsed.Words()
+	alike := slices.DeleteFunc(c.state.holders(), func(v *version) bool {
+		if known := v.fingerprint.Load(); known != nil && known.Sum != wanted || v.Type != c.Type || !c.hasReferencesOf(v) {
+			return true
+		}
+		return slices.ContainsFunc(words[:min(len(words), 20)], func(word string) bool { return !strings.Contains(v.Text, word) })
+	})
+	slices.SortFunc(alike, func(a, b *version) int { return cmp.Compare(a.id, b.id) })
+	return alike
+}
+
+// checkFlaw rejects a parsed candidate that some clients could not use, unless the registry holds it already.
+func (c *candidate) checkFlaw() error {
+	flaw := c.parsed.Flaw()
+	if flaw == nil {
+		return nil
+	}
+	if held, err := c.among(c.alike()); held != nil || err != nil {
+		return err
+	}
+	return errorf(codeInvalidSchema, "Invalid schema: %v", flaw)
+}
+
+// fits reports whether a version has the metadata and the rules that the candidate names. Serializers name none,
+// and must still find the versions that have some.
+func (c *candidate) fits(v *version) bool {
+	number, isNumbered := c.Metadata.number()
+	own, _ := v.Metadata.number()
+	return (c.Metadata == nil || sameJSON(c.Metadata.withNumber(""), v.Metadata.withNumber(""))) &&
+		(!isNumbered || number == cmp.Or(own, strconv.Itoa(int(v.number)))) && (c.RuleSet == nil || sameJSON(c.RuleSet, v.RuleSet))
+}
+
+// hasAnnotationsOf is like fits, but takes the absence of metadata and rules literally.
+func (c *candidate) hasAnnotationsOf(v *version) bool {
+	return sameJSON(c.Metadata, v.Metadata) && sameJSON(c.RuleSet, v.RuleSet)
+}
+
+func sameJSON(a, b any) bool { return bytes.Equal(encodeJSON(a), encodeJSON(b)) }
+
+// numberProperty is where Confluent's clients look for the number of a version.
+const numberProperty = "confluent:version"
+
+// number accepts a nil receiver, and so does withNumber.
+func (m *metadata) number() (_ string, ok bool) {
+	number, ok := cmp.Or(m, &metadata{}).Properties[numberProperty]
+	return number, ok
+}
+
+// withNumber returns a copy with another number, or without one if that is empty.
+func (m *metadata) withNumber(number string) *metadata {
+	changed := *cmp.Or(m, &metadata{})
+	properties := map[string]string{}
+	maps.Copy(properties, changed.Properties)
+	if properties[numberProperty] = number; number == "" {
+		delete(properties, numberProperty)
+	}
+	changed.Properties = properties
+	return &changed
+}
