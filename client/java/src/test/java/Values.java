@@ -61,6 +61,20 @@ final class Values {
         }
     }
 
+    record Packed(List<String> items) {
+        public List<String> getSortedItems() {
+            return items.stream().sorted().toList();
+        }
+
+        public List<String> getSameItems() {
+            return items;
+        }
+
+        public Map<String, Integer> getCounts() {
+            return Map.of("all", items.size());
+        }
+    }
+
     sealed interface Account {}
 
     @EventType("account.opened")
@@ -154,6 +168,7 @@ final class Values {
         refused(account, new Closed());
         refused(new TypeReference<Opened>() {}, new Derived(1));
         kept(new TypeReference<Derived>() {}, new Derived(1));
+        kept(new TypeReference<Packed>() {}, new Packed(List.of("pen", "ink")));
         refused(new TypeReference<Secretive>() {}, new Secretive("a", "b"));
         refused(new TypeReference<StringBuilder>() {}, new StringBuilder("a"));
 
