@@ -49,6 +49,8 @@ type Core struct {
 	anyErased atomic.Bool // erasedStreams may have rows
 
 	lot parking.Lot
+	// abandoned has, by stream, the numbers of each effect that an erasure has ended, until the session reports them.
+	abandoned sync.Map
 }
 
 // NewCore returns a core on a database, which it resets if it has another StateVersion.

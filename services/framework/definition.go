@@ -109,7 +109,7 @@ func (d *Definition) decoder(topic string) (event.Decoder, bool) {
 	return decoder, true
 }
 
-// Validate reports the first topic whose events cannot be decoded.
+// Validate reports the first topic whose events cannot be decoded, or the first limit that an effect cannot have.
 func (d *Definition) Validate() error {
 	for _, topic := range slices.Concat(d.foldedTopics(), d.Inputs) {
 		decoder, known := d.decoder(topic)
@@ -121,6 +121,11 @@ func (d *Definition) Validate() error {
 			return fmt.Errorf("service %q cannot read topic %q: add its writer and event types to Definition.Decoders", d.Name, topic)
 		case decoder.Writer == "":
 			return fmt.Errorf("service %q does not know who writes topic %q: set Writer in Definition.Decoders", d.Name, topic)
+		}
+	}
+	for i := range d.Effects {
+		if e := &d.Effects[i]; e.GiveUpAfter != 0 && e.declared == nil {
+			return fmt.Errorf("service %q cannot give up the calls of effect %q, which have no stored start: declare them with NewCall", d.Name, e.Name)
 		}
 	}
 	return nil
@@ -173,6 +178,8 @@ type Intent struct {
 	// Cause is the event that caused the call. Its ID, Correlation and TraceParent are passed on.
 	Cause event.StoredEvent
 	Row   any // data for Call
+
+	isSettled bool // The log has the response or the failure, which Call returns without an attempt.
 }
 
 // An Effect makes the calls that are pending according to the state. A call is repeated until its outcome is in the
@@ -191,37 +198,21 @@ type Effect struct {
 	// Rate bounds the calls per second, so that the backlog after an outage does not arrive at once.
 	// It applies to each instance. Default: no limit.
 	Rate int
-	// Timeout bounds one call. Default 5 s.
+	// Timeout bounds one attempt, and thus the time that a stop waits for it. An attempt that ignores its context
+	// is abandoned then, but its response still counts. Default 5 s.
 	Timeout time.Duration
+	// GiveUpAfter is the time from the start of a NewCall after which it is not sent again, and the handler
+	// of OnFailure decides. It also applies to the calls that are already pending. Default: never.
+	GiveUpAfter time.Duration
 	// Failures is the number of consecutive failures that opens the circuit breaker. Then one failed call is retried in
 	// each Cooldown until one succeeds. First calls are always made. Default 5.
 	Failures int
 	// Cooldown is the time between retries while the circuit breaker is open. Default 100 ms.
 	Cooldown time.Duration
 
-	// ownIDs says that each call's Cause has an id of its own, so its outcome is an ordinary input.
-	ownIDs bool
-	// pendingOf, if set, returns the intent of one stream, which only that stream's events change.
-	pendingOf func(tx *state.Tx, stream string) (Intent, bool)
-	// queueOf is set for a NewCall. It returns a stream's pending calls, the first of which is its intent.
-	queueOf func(tx *state.Tx, stream string) outbox.Queue
+	// declared is nil unless the effect is that of a NewCall. Each of its calls has an id of its own, so an outcome is an ordinary input.
+	declared *outboxName
 	// withKeys returns a Call that decrypts its request with the keys.
 	withKeys   func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
 	withSender func(send any) (Effect, error)
-}
-
-func (e Effect) withDefaults() Effect {
-	if e.Concurrency <= 0 {
-		e.Concurrency = 16
-	}
-	if e.Timeout <= 0 {
-		e.Timeout = 5 * time.Second
-	}
-	if e.Failures <= 0 {
-		e.Failures = 5
-	}
-	if e.Cooldown <= 0 {
-		e.Cooldown = 100 * time.Millisecond
-	}
-	return e
 }

@@ -64,7 +64,7 @@ func (d *division) outwait(ctx context.Context) {
 			return
 		}
 		if d.obstacle.Store(d.findObstacle(ctx)); !d.needsHistory() { // The other obstacles cost requests, and last.
-			pause = min(2*pause, fullScanPeriod)
+			pause = min(2*pause, 30*time.Second)
 		}
 	}
 	d.apply()

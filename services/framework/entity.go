@@ -254,7 +254,7 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 		return d.decision(value(d, row.State))
 	case callResponse:
 		if call := c.outbox.call(value.name); call != nil {
-			return call.respond(d, row.State, value, in.ID)
+			return call.respond(d, row.State, value)
 		}
 	case dueTimer:
 		if timer := c.outbox.timer(value.name); timer != nil {

@@ -54,6 +54,7 @@ type counts struct {
 	replayed                  atomic.Int64 // events of streams that the instance does not hold
 	backfills                 atomic.Int64 // taken by streams
 	calls, callsFailed        atomic.Int64
+	discardedCalls            atomic.Int64 // calls that refusals or erasures have ended
 }
 
 // background has goroutines that start at any time during a session and end with it.

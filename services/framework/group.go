@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/calls"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/placement"
 	"github.com/stela-db/stela/services/framework/internal/timers"
@@ -30,7 +31,7 @@ type groupMember struct {
 	owner   *ownership
 	inputs  *inputLoop
 	timers  *timers.Loop
-	workers []*worker
+	workers []*calls.Worker
 
 	backfills *backfillLoop
 	// division is nil unless the entity is divided.
@@ -53,7 +54,11 @@ func (g *groupMember) run(ctx context.Context, identity, cohort string) error {
 		return err
 	}
 	for _, w := range g.workers {
-		wait.Go(func() { w.run(ctx) })
+		wait.Go(func() {
+			if err := w.Run(ctx); err != nil {
+				g.fail(err)
+			}
+		})
 	}
 	// The instance leaves the group after its last checkpoints, so that the next owner finds them.
 	member, leave := context.WithCancel(context.WithoutCancel(ctx))
@@ -198,7 +203,7 @@ func (g *groupMember) suspectsOwner() bool {
 	if len(t.owned) == int(t.partitions) {
 		return false
 	}
-	waiting := g.timers.WaitsForOthers() || slices.ContainsFunc(g.workers, func(w *worker) bool { return w.othersCalls.Load() })
+	waiting := g.timers.WaitsForOthers() || slices.ContainsFunc(g.workers, (*calls.Worker).WaitsForOthers)
 	for partition := range t.partitions {
 		if !t.owned[partition] {
 			if c, seen := g.shared.logged(t, checkpoints.Track{Partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(t.expectedOf(partition))) {
@@ -230,8 +235,7 @@ func (g *groupMember) touch(records []client.Record) {
 		streams[i] = string(records[i].Key)
 	}
 	for _, w := range g.workers {
-		w.backlog.touch(streams...)
-		w.wake.raise()
+		w.Touch(streams)
 	}
 }
 
@@ -240,7 +244,6 @@ func (g *groupMember) touchAll() {
 	g.folder.folded.Advance(nil)
 	g.timers.Rescan()
 	for _, w := range g.workers {
-		w.rescan.Store(true)
-		w.wake.raise()
+		w.TouchAll()
 	}
 }

@@ -24,6 +24,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_lag_seconds", "Age of the oldest input or call in progress, or time since the state last matched the log.", status.LagSeconds)
 	m.Add("gauge", "stela_service_pending_calls", "External calls that have no outcome yet.", status.PendingCalls)
 	m.Add("gauge", "stela_service_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
+	m.Add("gauge", "stela_service_failing_calls", "Pending calls whose last attempt or whose handler has failed.", status.FailingCalls)
 	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "stela_service_failing_timers", "Due timers whose handler failed in its last run.", status.FailingTimers)
 	m.Add("gauge", "stela_service_overdue_timer_seconds", "Time since the earliest timer that has not ended was due.", status.OverdueSeconds)
@@ -50,6 +51,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 		{"stela_service_backfills_total", "Backfills that streams have taken.", s.counts.backfills.Load()},
 		{"stela_service_calls_total", "External calls with an outcome.", s.counts.calls.Load()},
 		{"stela_service_calls_failed_total", "External calls without a result.", s.counts.callsFailed.Load()},
+		{"stela_service_discarded_calls_total", "Calls that a refusal of their handler or the erasure of their stream has ended.", status.DiscardedCalls},
 	} {
 		m.Add("counter", counter.name, counter.help, counter.value)
 	}

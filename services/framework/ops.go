@@ -64,9 +64,13 @@ type Status struct {
 	Foreign       int64  `json:"foreign"`
 	ForeignDetail string `json:"foreignDetail,omitempty"`
 	// PendingCalls is the number of this instance's external calls without an outcome, and
-	// PendingSeconds the time since it found the oldest one. Both count towards the lag.
+	// PendingSeconds the time since the oldest one was found or began to fail. Both count towards the lag.
 	PendingCalls   int64   `json:"pendingCalls"`
 	PendingSeconds float64 `json:"pendingSeconds"`
+	// FailingCalls counts those of them whose last attempt or whose handler has failed.
+	FailingCalls int64 `json:"failingCalls"`
+	// DiscardedCalls counts the calls that a handler's refusal or an erasure has ended, since the process started.
+	DiscardedCalls int64 `json:"discardedCalls"`
 	// QueuedSeconds is how long the oldest call has waited for its first attempt. It measures
 	// overload, because a single call that keeps failing does not raise it.
 	QueuedSeconds float64 `json:"queuedSeconds"`
@@ -137,13 +141,10 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.Detail = fmt.Sprintf("%d events are parked; the service's 'parked' command lists them", status.Parked)
 	}
 	for _, w := range current.member.workers {
-		w.backlog.addTo(&status, s.config.Now())
-		if w.breaker.isOpen() {
-			status.addDetail("calls of %s fail and are retried; the service's log says why", w.effect.Name)
-		}
-		if count, oldest := w.backlog.stuck(); count > 0 {
-			status.addDetail("%d calls of %s have no outcome after several attempts, the oldest in stream %q", count, w.effect.Name, oldest)
-		}
+		status.addCalls(w.Status())
+	}
+	if status.DiscardedCalls = s.counts.discardedCalls.Load(); status.DiscardedCalls > 0 {
+		status.addDetail("refusals or erasures have ended %d calls; GET /ops/aside names their streams", status.DiscardedCalls)
 	}
 	status.addTimers(current.member.timers, s.config.Now())
 	current.member.backfills.addTo(&status)

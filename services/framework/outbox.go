@@ -31,6 +31,8 @@ type outboxName struct {
 	firstNames firstNames         // the entity's, which may get a rename later
 	dataType   string             // describes the type of the request or payload
 	read       func([]byte) error // fails if a stored one does not fit that type
+
+	handlesFailure bool // OnFailure has been declared for the call.
 }
 
 // stored returns the name in the log, such as "call:charge".
@@ -50,7 +52,11 @@ func declareOutbox[T, S any](c *Entity[S], kind deploy.Kind, name string) (*outb
 // addTo completes the definition of an entity.
 func (o *outboxDeclarations[S]) addTo(d *Definition) {
 	for i := range o.calls {
-		d.Effects = append(d.Effects, o.calls[i].effect)
+		call := &o.calls[i]
+		if call.effect.GiveUpAfter > 0 && !call.handlesFailure {
+			mistake("call %q has GiveUpAfter, so it needs a handler that decides what happens then: declare one with OnFailure", call.name)
+		}
+		d.Effects = append(d.Effects, call.effect)
 	}
 	for _, t := range o.timers {
 		d.outboxTimers = append(d.outboxTimers, t.outboxName)

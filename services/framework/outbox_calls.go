@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/calls"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/internal/panics"
@@ -24,12 +26,12 @@ type PendingCall[Q any] struct {
 }
 
 // NewCall declares an external call that handlers start with [Calls.Start]. send is then called until it returns
-// no error. Every attempt, on any instance and in any release, has the same request and the same key, which
-// the other side must use to act once. send gets the personal values of the request decrypted.
+// no error, or until the call is given up; see OnFailure. Every attempt, on any instance and in any release, has the same
+// request and the same key, which the other side must use to act once. send gets the personal values of the request decrypted.
 //
 // handle decides once on the response, with the stream's current state and the request that was sent. Its
-// decision ends the call, even if it appends nothing or returns Refuse. After any other error the call is sent
-// again. Like those of the state, the personal values of its request need Decider.Open.
+// decision ends the call, even if it appends nothing or returns Refuse. After any other error the log keeps the response
+// as JSON, and only handle runs again. Like those of the state, the personal values of its request need Decider.Open.
 //
 // A stream's calls of one name are sent in the order of their starts, each after the previous one has ended or was
 // cancelled. Limits and retries are the defaults of Effect; the functions in tune may change them.
@@ -40,22 +42,25 @@ func NewCall[S, Q, R any](c *Entity[S], name string, send func(ctx context.Conte
 	handle func(d *Decider, s S, request Q, response R) error, tune ...func(*Effect),
 ) *Calls[Q] {
 	n, marking := declareOutbox[Q](c, deploy.Call, name)
-	effect := Effect{ownIDs: true}
+	var effect Effect
 	for _, f := range tune {
 		f(&effect)
 	}
 	if effect.Name != "" || effect.Pending != nil || effect.Call != nil {
 		mistake("call %q may tune only the limits of its Effect, not Name, Pending or Call", name)
 	}
-	effect.Name, effect.Pending, effect.pendingOf, effect.queueOf = name, n.firstCalls, n.firstCall, n.queue
+	if effect.GiveUpAfter < 0 {
+		mistake("call %q has a negative GiveUpAfter: give it a time after the call's start, or 0 for never", name)
+	}
+	effect.Name, effect.Pending, effect.declared = name, n.nextCalls, n
 	c.outbox.calls = append(c.outbox.calls, outboxCall[S]{
-		outboxName: n, effect: sending(effect, marking, send),
-		handle: func(d *Decider, s S, r callResponse) error {
-			request, err := unmarshal[Q](name, r.request)
+		outboxName: n, effect: sending(effect, marking, send), isPersonal: marking.Personal, encode: encodeResponse[R], decode: decodeResponse[R],
+		handle: func(d *Decider, s S, stored []byte, value any) error {
+			request, err := unmarshal[Q](name, stored)
 			if err != nil {
 				return err
 			}
-			response, _ := r.value.(R) // It is nil if R is an interface without a value.
+			response, _ := value.(R) // It is nil if R is an interface without a value.
 			return handle(d, s, request, response)
 		},
 	})
@@ -93,15 +98,35 @@ func (d *Decider) Cancelled() bool { return d.cancelled }
 
 type outboxCall[S any] struct {
 	*outboxName
-	effect Effect
-	handle func(*Decider, S, callResponse) error
+	effect     Effect
+	isPersonal bool // The request has personal values.
+	handle     func(d *Decider, s S, request []byte, response any) error
+	fail       func(d *Decider, s S, request []byte, failure Failure) error // nil without OnFailure
+	encode     func(d *Decider, response any) json.RawMessage
+	decode     func(d *Decider, response []byte) (any, error)
 }
 
 // respond needs no check for a repeated response, because the record with its end has the key as its cause.
-func (c *outboxCall[S]) respond(d *Decider, s S, r callResponse, key string) (Decision, error) {
-	_, isPending := outbox.Get(d.tx, d.stream, key)
+func (c *outboxCall[S]) respond(d *Decider, s S, r callResponse) (Decision, error) {
+	if report, ok := r.value.(*calls.Report); ok {
+		return c.note(d, r, report), nil
+	}
+	_, isPending := outbox.Get(d.tx, d.stream, r.key)
 	d.cancelled = !isPending
-	return c.end(d, key, func() error { return c.handle(d, s, r) })
+	handle := func() error { return c.handle(d, s, r.request, r.value) }
+	if r.isKept() {
+		note := outbox.NoteOf(d.tx, c.stored(), d.stream, r.key)
+		if !note.IsSettled() { // The call was cancelled meanwhile.
+			return Decision{}, nil
+		}
+		handle = func() error { return c.handleKept(d, s, r.request, &note) }
+	}
+	decision, err := c.end(d, r.key, handle)
+	if decision.Aside != "" {
+		before := outbox.NoteOf(d.tx, c.stored(), d.stream, r.key)
+		decision.changes = append(decision.changes, c.refusal(d, r, &before, decision.Aside))
+	}
+	return decision, err
 }
 
 // sending returns the effect of a NewCall with the function that sends its requests.
@@ -119,6 +144,9 @@ func sending[Q, R any](effect Effect, marking personal.Marking, send func(contex
 				err = fmt.Errorf("call %s panicked: %s", name, panics.Describe(cause))
 			}
 		}()
+		if intent.isSettled {
+			return calls.Kept{}, nil
+		}
 		q, err := readStored[Q](name, intent.Row.(json.RawMessage))
 		if err == nil && marking.Personal {
 			err = decrypt(ctx, keys, &q)
@@ -130,7 +158,7 @@ func sending[Q, R any](effect Effect, marking personal.Marking, send func(contex
 		if err != nil {
 			return nil, err
 		}
-		return named{name, callResponse{name, intent.Row.(json.RawMessage), response}}, nil
+		return named{name, callResponse{name, intent.Cause.ID, intent.Row.(json.RawMessage), response}}, nil
 	}
 	effect.withKeys = func(keys *personal.Keys) func(context.Context, Intent) (event.Event, error) {
 		return func(ctx context.Context, intent Intent) (event.Event, error) { return attempt(ctx, keys, intent) }
@@ -139,31 +167,19 @@ func sending[Q, R any](effect Effect, marking personal.Marking, send func(contex
 	return effect
 }
 
-// firstCalls implements Effect.Pending.
-func (n *outboxName) firstCalls(tx *state.Tx, after string, limit int) (intents []Intent) {
-	for stream, queue := range outbox.Queues(tx, n.stored(), after) {
-		if len(intents) == limit {
-			break
+// nextCalls implements Effect.Pending. A worker does not use it, so it may read all streams for each page.
+func (n *outboxName) nextCalls(tx *state.Tx, after string, limit int) (intents []Intent) {
+	for _, stream := range slices.Compact(slices.Sorted(calls.Streams(tx, n.stored()))) {
+		if stream <= after || len(intents) == limit {
+			continue
 		}
-		intents = append(intents, intentOfKey(tx, stream, queue.First))
+		if call := n.next(tx, stream); call.Exists() {
+			intents = append(intents, intentOf(&call))
+		}
 	}
 	return intents
 }
 
-func (n *outboxName) firstCall(tx *state.Tx, stream string) (Intent, bool) {
-	queue, found := outbox.QueueOf(tx, n.stored(), stream)
-	if !found {
-		return Intent{Stream: stream}, false
-	}
-	return intentOfKey(tx, stream, queue.First), true
-}
-
-func (n *outboxName) queue(tx *state.Tx, stream string) outbox.Queue {
-	queue, _ := outbox.QueueOf(tx, n.stored(), stream)
-	return queue
-}
-
-func intentOfKey(tx *state.Tx, stream, key string) Intent {
-	e, _ := outbox.Get(tx, stream, key)
-	return Intent{Stream: stream, Cause: event.StoredEvent{ID: key, Correlation: e.Correlation, TraceParent: e.TraceParent}, Row: e.Data}
+func (n *outboxName) next(tx *state.Tx, stream string) calls.Call {
+	return calls.Next(tx, n.stored(), stream, n.handlesFailure)
 }

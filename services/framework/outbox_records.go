@@ -41,19 +41,21 @@ func (c *Core) draftOutboxRecord(in *Input, stream, seed string, changes []outbo
 
 // eraseStream is erase for the marker e. It lists the calls and timers that end with the stream among the rejected inputs.
 func (c *Core) eraseStream(tx *state.Tx, e *event.StoredEvent) {
-	effects := map[string]bool{}
+	effects := map[string]int{}
 	if c.definition.isEntity {
 		for entry := range outbox.OfStream(tx, e.Stream) {
-			effects[strings.Replace(entry.Effect, ":", " ", 1)] = true
+			effects[entry.Effect]++
 		}
+		outbox.EraseLate(tx, e.Stream)
 	}
 	if c.erase(tx, e.Topic, e.Stream); len(effects) == 0 {
 		return
 	}
 	outbox.Erase(tx, e.Stream)
+	c.abandoned.Store(e.Stream, effects)
 	tx.PutRejected(state.RejectedInput{
 		Topic: e.Topic, Partition: -1, Offset: -1, Key: e.Stream, ID: RefusalErased, At: e.Time,
-		Reason: fmt.Sprintf("the erasure of the stream has given up what was pending of %s", strings.Join(slices.Sorted(maps.Keys(effects)), ", ")),
+		Reason: fmt.Sprintf("the erasure of the stream has given up what was pending of %s", strings.ReplaceAll(strings.Join(slices.Sorted(maps.Keys(effects)), ", "), ":", " ")),
 	})
 }
 

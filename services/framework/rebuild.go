@@ -271,7 +271,7 @@ func (s *Service) rebuildInBackground(ctx context.Context, current *session, ins
 	case install && report.State == RebuildVerified:
 		// It is running until the session has ended and the new database is live.
 		report.State = RebuildRunning
-		defer current.fail(errStateReplaced)
+		defer current.stop(errStateReplaced)
 	}
 	s.rebuild.update(func(r *RebuildReport) { *r = report })
 }

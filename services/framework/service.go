@@ -160,8 +160,8 @@ func (s *Service) sessions(ctx context.Context) error {
 }
 
 func (s *Service) runSession(outer context.Context) error {
-	// A failed write to the database ends the session at once.
-	ctx, cancel := context.WithCancelCause(outer)
+	// A failed write to the database ends the session at once, and the end of outer after the calls in flight.
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(outer))
 	defer cancel(nil)
 	config := s.config.State
 	if s.definition.external != nil {
@@ -190,6 +190,10 @@ func (s *Service) runSession(outer context.Context) error {
 	}
 	current := s.newSession(ctx, core)
 	s.replace(current)
+	defer context.AfterFunc(outer, func() {
+		current.member.finishCalls()
+		cancel(context.Cause(outer))
+	})()
 	if err = EnsureTopics(ctx, s.config.Client, s.config.Topics, s.config.Logger); err == nil {
 		err = current.run(ctx, identity, s.config.First)
 	} else {

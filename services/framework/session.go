@@ -131,6 +131,12 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 	return errors.Join(cause, s.store.close())
 }
 
+// stop ends the session in an orderly way. An attempt that it aborted would be made again, although it may have had its effect.
+func (s *session) stop(cause error) {
+	s.member.finishCalls()
+	s.fail(cause)
+}
+
 // start makes the session ready. The sequence is the same for all stores.
 func (s *session) start(ctx context.Context, identity string, first []event.StoredEvent) error {
 	if err := s.store.open(ctx); err != nil {
@@ -190,6 +196,7 @@ func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
 // maintain applies the drops of other instances, looks for stranded calls and saves the progress, until ctx ends.
 func (s *session) maintain(ctx context.Context) error {
 	return every(ctx, publishPeriod, func() error {
+		s.reportAbandoned()
 		if err := errors.Join(s.store.tend(ctx), s.stranded.search()); err != nil {
 			return err
 		}

@@ -79,15 +79,15 @@ func (t *task) markParked() {
 }
 
 // attempt makes a call once, in the trace of its cause. The outcome continues from the call's span.
-func (w *worker) attempt(ctx context.Context, intent *Intent) (event.Event, error) {
-	tracer := w.tracer
+func (s *callService) attempt(ctx context.Context, intent *Intent) (event.Event, error) {
+	tracer := s.tracer
 	if ctx = spans.Extract(ctx, intent.Cause.TraceParent); !tracer.On(context.Background()) {
-		return w.effect.Call(ctx, *intent)
+		return s.effect.Call(ctx, *intent)
 	}
-	ctx, span := tracer.Start(ctx, "call "+w.effect.Name, trace.SpanKindInternal)
+	ctx, span := tracer.Start(ctx, "call "+s.effect.Name, trace.SpanKindInternal)
 	defer span.End()
 	intent.Cause.TraceParent = cmp.Or(spans.TraceParent(ctx), intent.Cause.TraceParent)
-	outcome, err := w.effect.Call(ctx, *intent)
+	outcome, err := s.effect.Call(ctx, *intent)
 	if errors.Is(err, ErrUndecided) {
 		span.SetAttributes(attribute.Bool("stela.call.undecided", true))
 	} else {

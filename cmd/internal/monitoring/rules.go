@@ -174,6 +174,11 @@ func Alerts() []Alert {
 			"A call of service {{ $labels.service }} on {{ $labels.instance }} has had no outcome for {{ $value | humanizeDuration }}.", askService,
 		},
 		{
+			"StelaServiceCallsDiscarded", "max by (job, service) (increase(stela_service_discarded_calls_total[1h])) > 0", "1m", false,
+			"A refusal or an erasure has ended calls of service {{ $labels.service }} that may have had an effect.",
+			"GET /ops/aside on its instances names the streams. Compare them with the other system.",
+		},
+		{
 			"StelaServiceTimersFailing", "max by (job, service, instance) (stela_service_failing_timers) > 0", "5m", false,
 			"{{ $value }} timers of service {{ $labels.service }} fail on {{ $labels.instance }}.", askService,
 		},

@@ -67,6 +67,7 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "7x1500 _x5 3x3 7x50 9x20"}, "25h30m", "26h10m"}, // A refold is no news.
 		{"StelaServiceInputsLost", series{"stela_service_lost_input_streams" + a: "0x10 7x10"}, "9m", "13m"},
 		{"StelaServiceCallsStuck", series{"stela_service_pending_call_seconds" + a: "0+60x20"}, "10m", "13m"},
+		{"StelaServiceCallsDiscarded", series{"stela_service_discarded_calls_total" + a: "0x10 1x10"}, "9m", "13m"},
 		{"StelaServiceTimersFailing", series{"stela_service_failing_timers" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceTimersOverdue", series{"stela_service_overdue_timer_seconds" + a: "0 90 150 0x7 0+60x10"}, "9m", "19m"},
 		{"StelaServiceTimersRefused", series{"stela_service_refused_timers_total" + a: "0x10 1x10"}, "9m", "14m"},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/internal/calls"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -56,14 +57,24 @@ func (w *World) makeCalls() (called bool) {
 }
 
 func (w *World) call(i *instance, effect *framework.Effect, intent framework.Intent) {
-	outcome, err := effect.Call(w.ctx, intent)
+	call := storedCall(i.core, &i.version.Definition, effect, intent)
+	outcome, err := attempt(w.ctx, effect, intent, &call, w.attempted[intent.Cause.ID], w.now)
+	w.attempted[intent.Cause.ID] = true
 	if err != nil {
 		w.tell("%s %s: calls %s, which fails: %v", i.name, intent.Stream, effect.Name, err)
 		return
 	}
-	w.tell("%s %s: calls %s %s", i.name, intent.Stream, effect.Name, intent.Row)
-	text, _ := plainJSON(outcome) // A response need not have JSON.
-	t := task{decided{intent.Stream, "call " + effect.Name + intent.Cause.ID}, effect.Input(intent, outcome), effect.Name + " responds " + string(text)}
+	if report, givesUp := outcome.(*calls.Report); givesUp {
+		in := effect.Input(intent, report)
+		w.submit(i, &task{decided{intent.Stream, "note " + in.ID}, in, fmt.Sprint("gives up ", effect.Name, " ", report.Cause)})
+		outcome = calls.Kept{}
+	}
+	t := task{decided{intent.Stream, "call " + effect.Name + intent.Cause.ID}, effect.Input(intent, outcome), effect.Name + " has failed"}
+	if _, isKept := outcome.(calls.Kept); !isKept {
+		w.tell("%s %s: calls %s %s", i.name, intent.Stream, effect.Name, intent.Row)
+		text, _ := plainJSON(outcome) // A response need not have JSON.
+		t.text = effect.Name + " responds " + string(text)
+	}
 	if i.holder != nil && slices.ContainsFunc(i.service.decisions[t.decided], hasEvents) {
 		w.fail("%s %s has called %s again after its outcome was stored", i.service.name, intent.Stream, effect.Name)
 	}
@@ -177,11 +188,33 @@ func (w *World) isSet(i *instance, timer *framework.Input) (set bool) {
 	return set
 }
 
-// passTime makes the next timer late, or lets some seconds pass if there is none.
+// nextExpiry returns the earliest time at which a call is given up, or the zero time.
+func (w *World) nextExpiry() (next time.Time) {
+	for _, s := range w.active() {
+		for n := range s.owner.version.Effects {
+			effect := &s.owner.version.Effects[n]
+			if effect.GiveUpAfter == 0 {
+				continue
+			}
+			for _, intent := range w.pending(s.owner, s.owner.core, effect) {
+				call := storedCall(s.owner.core, &s.owner.version.Definition, effect, intent)
+				if at := deadlineOf(&call, effect); at.After(w.now) && (next.IsZero() || at.Before(next)) {
+					next = at
+				}
+			}
+		}
+	}
+	return next
+}
+
+// passTime makes the next timer or call late, or lets some seconds pass if there is none.
 func (w *World) passTime(s step) {
 	until := w.now
 	if _, in, found := w.nextTimer(); found && in.Time.After(until) {
 		until = in.Time
+	}
+	if at := w.nextExpiry(); at.After(w.now) && (until.Equal(w.now) || at.Before(until)) {
+		until = at
 	}
 	w.waitUntil(until.Add(time.Duration(1+s.choice) * time.Second))
 }

@@ -110,7 +110,8 @@ func (c *Case) WhenRecord(record client.Record) *Case {
 	return c.step(func(r *run) error { return r.deliver(record, c.now) })
 }
 
-// WhenTimePasses advances the clock, and fires each timer on the way once, at its due time.
+// WhenTimePasses advances the clock, and fires each timer on the way once, at its due time. It also gives up
+// the calls whose Effect.GiveUpAfter passes.
 func (c *Case) WhenTimePasses(d time.Duration) *Case {
 	c.t.Helper()
 	from := c.now
@@ -120,7 +121,8 @@ func (c *Case) WhenTimePasses(d time.Duration) *Case {
 
 // WhenCalled makes the external calls that are pending, and decides on their responses. Calls that
 // those decisions start stay pending. The function that sends a call runs several times with the
-// same key, as it may in production.
+// same key, as it may in production. If it returns an error of framework.Permanent, the handler of
+// framework.OnFailure decides. Any other error fails the step.
 func (c *Case) WhenCalled() *Case {
 	c.t.Helper()
 	return c.step(func(r *run) error { return r.call(c.t.Context(), c.now) })
@@ -178,7 +180,7 @@ func (c *Case) ThenRefused(reason string) *Case {
 }
 
 // ThenFails expects that the last step failed with an error that contains text. A service fails
-// such a command, parks such an event, and retries such a timer or call.
+// such a command, parks such an event, and retries such a timer, call or handler of a response.
 func (c *Case) ThenFails(text string) *Case {
 	c.t.Helper()
 	c.unchecked = nil

@@ -2,12 +2,15 @@ package frameworktest
 
 import (
 	"context"
+	"errors"
 	"math"
 	"reflect"
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/internal/calls"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 )
@@ -16,7 +19,7 @@ import (
 // steps in between happen while the calls are in flight.
 func (c *Case) WhenSent() *Case {
 	c.t.Helper()
-	return c.step(func(r *run) error { return r.send(c.t.Context(), func(framework.Intent) bool { return true }) })
+	return c.step(func(r *run) error { return r.send(c.t.Context(), c.now, func(framework.Intent) bool { return true }) })
 }
 
 // WhenResponded decides on the responses that WhenSent has held back.
@@ -75,34 +78,90 @@ func (c *Case) pending(kind deploy.Kind, name, stream string) []outbox.Entry {
 	return entries
 }
 
-// send makes those of the calls that are next in their streams and chosen, and keeps their responses.
-func (r *run) send(ctx context.Context, isChosen func(framework.Intent) bool) error {
+// An answer is the outcome of an attempt that has not been decided on.
+type answer struct {
+	effect  *framework.Effect
+	intent  framework.Intent
+	outcome event.Event // the response, calls.Kept, or a *calls.Report that gives the call up
+}
+
+// send makes those of the calls that are next in their streams and chosen, and keeps their outcomes.
+func (r *run) send(ctx context.Context, now time.Time, isChosen func(framework.Intent) bool) error {
+	for _, a := range r.nextCalls() {
+		if !isChosen(a.intent) {
+			continue
+		}
+		call := storedCall(r.core, &r.definition, a.effect, a.intent)
+		var err error
+		if a.outcome, err = attempt(ctx, a.effect, a.intent, &call, r.isInFlight(a.intent), now); err != nil {
+			return errors.Join(err, r.report(a, &calls.Report{State: outbox.Failing, At: now, Attempts: call.Note.Attempts + 1, Err: err}))
+		}
+		r.responses = append(r.responses, a)
+	}
+	return nil
+}
+
+// nextCalls returns the calls that are next in their streams, without outcomes.
+func (r *run) nextCalls() (next []answer) {
 	tx := r.core.Database().Begin()
-	defer tx.Discard()
-	for _, effect := range r.definition.Effects {
-		for _, intent := range effect.Pending(tx, "", math.MaxInt) {
-			if !isChosen(intent) {
-				continue
-			}
-			outcome, err := effect.Call(ctx, intent)
-			if err != nil {
-				return err
-			}
-			r.responses = append(r.responses, effect.Input(intent, outcome))
+	defer tx.Discard() // The transactions of the step report an error again.
+	for i := range r.definition.Effects {
+		for _, intent := range r.definition.Effects[i].Pending(tx, "", math.MaxInt) {
+			next = append(next, answer{effect: &r.definition.Effects[i], intent: intent})
 		}
 	}
-	return tx.Err()
+	return next
+}
+
+func (r *run) isInFlight(intent framework.Intent) bool {
+	return slices.ContainsFunc(r.responses, func(a answer) bool { return a.intent.Cause.ID == intent.Cause.ID })
+}
+
+// report stores a note, as a worker does.
+func (r *run) report(a answer, report *calls.Report) error {
+	if storedName(&r.definition, a.effect) == "" {
+		return nil
+	}
+	return r.submit(a.effect.Input(a.intent, report), report.At)
 }
 
 func (r *run) respond(now time.Time) error {
 	responses := r.responses
 	r.responses = nil
-	for _, in := range responses {
-		if err := r.submit(in, now); err != nil {
+	for _, a := range responses {
+		if err := r.conclude(a, now); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// conclude passes an outcome to its handler. If the handler fails, the log keeps the outcome.
+func (r *run) conclude(a answer, now time.Time) error {
+	if report, givesUp := a.outcome.(*calls.Report); givesUp {
+		report.At = now
+		if err := r.report(a, report); err != nil {
+			return err
+		}
+		a.outcome = calls.Kept{}
+	}
+	err := r.submit(a.effect.Input(a.intent, a.outcome), now)
+	if _, isKept := a.outcome.(calls.Kept); err != nil && !isKept {
+		return errors.Join(err, r.report(a, &calls.Report{State: outbox.Responded, At: now, HandlerErr: err, Response: a.outcome}))
+	}
+	return err
+}
+
+// nextExpiry returns the call whose time to give up comes first, with the report that does so.
+func (r *run) nextExpiry() (next answer, at time.Time) {
+	for _, a := range r.nextCalls() {
+		call := storedCall(r.core, &r.definition, a.effect, a.intent)
+		if deadline := deadlineOf(&call, a.effect); !deadline.IsZero() && (at.IsZero() || deadline.Before(at)) {
+			a.outcome = &calls.Report{State: outbox.GivenUp, Cause: outbox.Expired, MayHaveActed: r.isInFlight(a.intent)}
+			next, at = a, deadline
+		}
+	}
+	return next, at
 }
 
 // queuedKeys returns the keys of the calls that wait for an earlier one of their stream.

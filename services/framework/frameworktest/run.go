@@ -35,10 +35,10 @@ type run struct {
 	mode       mode
 	definition framework.Definition
 	core       *framework.Core
-	log        []client.Record   // the records of the folded topics
-	next       map[string]int64  // the next offset of each topic
-	effective  []delivery        // the inputs that led to events
-	responses  []framework.Input // that have not been decided on
+	log        []client.Record  // the records of the folded topics
+	next       map[string]int64 // the next offset of each topic
+	effective  []delivery       // the inputs that led to events
+	responses  []answer         // that have not been decided on
 
 	// The outcome of the last step.
 	appended, refusals []string
@@ -211,10 +211,21 @@ func (r *run) deliver(record client.Record, now time.Time) error {
 	return r.submit(in, now)
 }
 
-// fireTimers fires the timers that are due up to until, also those that other timers set.
+// fireTimers fires the timers that are due up to until, also those that other timers set. It gives up
+// the calls whose time passes on the way.
 func (r *run) fireTimers(now, until time.Time) error {
 	for fired := map[string]bool{}; len(fired) < maxFirings; {
 		in, found, err := r.nextTimer(fired)
+		if call, at := r.nextExpiry(); err == nil && !at.IsZero() && !at.After(until) && (!found || at.Before(in.Time)) {
+			if at.After(now) {
+				now = at
+			}
+			fired[call.intent.Cause.ID] = true
+			if err := r.conclude(call, now); err != nil {
+				return err
+			}
+			continue
+		}
 		if err != nil || !found || in.Time.After(until) {
 			return err
 		}
@@ -244,7 +255,7 @@ func (r *run) nextTimer(fired map[string]bool) (framework.Input, bool, error) {
 func (r *run) call(ctx context.Context, now time.Time) error {
 	queued := r.queuedKeys()
 	for isChosen := func(framework.Intent) bool { return true }; ; {
-		if err := r.send(ctx, isChosen); err != nil || len(r.responses) == 0 {
+		if err := r.send(ctx, now, isChosen); err != nil || len(r.responses) == 0 {
 			return errors.Join(r.respond(now), err)
 		}
 		if err := r.respond(now); err != nil {

@@ -49,8 +49,9 @@ type World struct {
 	duties    []*duty     // of all services
 	databases []*state.Database
 	sent      []sent
-	responses []response    // that are on their way
-	stalled   []func() bool // appends that are on their way
+	responses []response      // that are on their way
+	attempted map[string]bool // the keys of the calls that were sent
+	stalled   []func() bool   // appends that are on their way
 }
 
 type partition struct {
@@ -71,7 +72,7 @@ func (w *World) fail(format string, args ...any) { w.check(fmt.Errorf(format, ar
 func newWorld(ctx context.Context, system System, reached coverage) *World {
 	return &World{
 		ctx: ctx, system: system, keys: personal.NewTestKeys(), now: Start, coverage: reached,
-		log: map[partition][]client.Record{}, lengths: map[state.Stream]int64{},
+		log: map[partition][]client.Record{}, lengths: map[state.Stream]int64{}, attempted: map[string]bool{},
 	}
 }
 

@@ -4,5 +4,7 @@
 // here are folded from those records alone. They do not depend on a service's folds or declarations, so no
 // release can start, change or end anything by folding.
 //
+// A record may also have notes, which say why a call has not ended.
+//
 // An effect is the name of a call or a timer with its kind, such as "call:charge".
 package outbox

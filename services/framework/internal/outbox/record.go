@@ -45,6 +45,8 @@ const (
 	Move   Op = "move" // only for a timer
 	Cancel Op = "cancel"
 	End    Op = "end" // the handler has decided on the response, or on the due timer
+	// Noted is stored apart from the other changes, because version 0.7 would park a record with an unknown one.
+	Noted Op = "note"
 )
 
 // A Change concerns one call or timer.
@@ -56,14 +58,26 @@ type Change struct {
 	Data   json.RawMessage `json:"data,omitempty"` // the request or the payload, in a Start
 	// Alias is the key by which the program knows a timer that its own handler has moved. That is an End and a Start.
 	Alias string `json:"alias,omitempty"`
+	Note  *Note  `json:"-"` // in a Noted
 }
 
 type record struct {
 	Changes []Change `json:"changes"`
+	Notes   []*Note  `json:"notes,omitempty"` // They take effect after the changes.
 }
 
 // Encode returns the value of a record.
-func Encode(changes []Change) ([]byte, error) { return fastjson.Marshal(&record{changes}) }
+func Encode(changes []Change) ([]byte, error) {
+	r := record{Changes: make([]Change, 0, len(changes))}
+	for _, c := range changes {
+		if c.Op == Noted {
+			r.Notes = append(r.Notes, c.Note)
+		} else {
+			r.Changes = append(r.Changes, c)
+		}
+	}
+	return fastjson.Marshal(&r)
+}
 
 // Decode returns the changes in a record's value. It rejects an operation of a later release.
 func Decode(value []byte) ([]Change, error) {
@@ -75,6 +89,11 @@ func Decode(value []byte) ([]Change, error) {
 		isKnown := c.Op == Start || c.Op == Cancel || c.Op == End || c.Op == Move && c.Due != nil
 		if !isKnown || c.Key == "" || c.Effect == "" {
 			return nil, fmt.Errorf("this release does not know the change %q of %q", c.Op, c.Effect)
+		}
+	}
+	for _, note := range r.Notes {
+		if note != nil {
+			r.Changes = append(r.Changes, note.Change())
 		}
 	}
 	return r.Changes, nil

@@ -65,12 +65,13 @@ func Fold(tx *state.Tx, record *event.StoredEvent) error {
 // Apply is Fold for changes that are decoded.
 func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 	for _, c := range changes {
-		switch e, isPending := entries.Get(tx, record.Stream, c.Key); {
+		e, isPending := entries.Get(tx, record.Stream, c.Key)
+		switch applyToProgress(tx, record, &c, &e, isPending); {
 		case c.Op == Start && !isPending:
 			add(tx, record.Stream, &Entry{
 				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Alias: c.Alias, Correlation: record.Correlation, TraceParent: record.TraceParent,
 			})
-		case c.Op == Start || !isPending:
+		case c.Op == Start || c.Op == Noted || !isPending:
 		case c.Op == Move:
 			e.deleteAlarm(tx, record.Stream)
 			e.Due = c.Due

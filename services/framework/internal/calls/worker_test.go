@@ -1,10 +1,9 @@
-package framework
+package calls
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -12,65 +11,77 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
 
-// callAll runs a worker on intents and returns how long each of the streams named good waited for its outcome. A stream
-// exists from the start, or from its time in arrive on.
-func callAll(t *testing.T, streams, good []string, arrive map[string]time.Duration, call func(ctx context.Context, stream string) error) (waited map[string]time.Duration) {
+var defaults = Config{Concurrency: 16, Timeout: 5 * time.Second, Failures: 5, Cooldown: 100 * time.Millisecond, IsPlain: true, Now: time.Now}
+
+// A toy is a Service with one plain call in each stream, which exists from its time in arrive on.
+type toy struct {
+	send    func(ctx context.Context, stream string) error
+	decided func(stream string)
+	arrive  map[string]time.Duration
+	start   time.Time
+
+	mu      sync.Mutex // guards pending
+	pending []string
+}
+
+func (s *toy) Read(streams []string, visit func(*Call)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if streams == nil {
+		streams = s.pending
+	}
+	for _, stream := range streams {
+		call := Call{Stream: stream, Holder: Sole}
+		if slices.Contains(s.pending, stream) && time.Since(s.start) >= s.arrive[stream] {
+			call.Pending = 1
+		}
+		visit(&call)
+	}
+	return nil
+}
+
+func (s *toy) Send(ctx context.Context, call *Call) (event.Event, error) {
+	return event.PaymentRefunded{}, s.send(ctx, call.Stream)
+}
+
+func (*toy) Failed(*Call, error) {}
+
+func (s *toy) Decide(call *Call, _ event.Event) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = slices.DeleteFunc(s.pending, func(p string) bool { return p == call.Stream })
+	s.decided(call.Stream)
+	return true, nil
+}
+
+// callAll runs a worker on the calls of streams, and returns how long each of those named good waited for its outcome.
+func callAll(t *testing.T, streams, good []string, arrive map[string]time.Duration, call func(ctx context.Context, stream string) error, tune ...func(*Config)) (waited map[string]time.Duration) {
 	t.Helper()
 	waited = map[string]time.Duration{}
 	bubble.Test(t, func(t *testing.T) {
-		database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "toy"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer database.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		var mu sync.Mutex // guards pending, waited
-		pending := slices.Sorted(slices.Values(streams))
-		start := time.Now()
-		e := &env{definition: &Definition{}, core: NewCore(toy(), database), logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{}, ctx: ctx}
-		var current atomic.Pointer[term]
-		current.Store(&term{partitions: 1, owned: map[int32]bool{0: true}})
-		queues := newStreamQueues(ctx, func(_ context.Context, stream string, tasks []task) {
-			mu.Lock()
-			pending = slices.DeleteFunc(pending, func(p string) bool { return p == stream })
+		config, s := defaults, &toy{send: call, arrive: arrive, start: time.Now(), pending: slices.Sorted(slices.Values(streams))}
+		for _, f := range tune {
+			f(&config)
+		}
+		s.decided = func(stream string) {
 			if slices.Contains(good, stream) {
-				waited[stream] = time.Since(start) - arrive[stream]
+				waited[stream] = time.Since(s.start) - arrive[stream]
 			}
 			if len(waited) == len(good) {
 				cancel()
 			}
-			mu.Unlock()
-			for _, task := range tasks {
-				task.callback(Result{Wrote: true}, nil)
-			}
-		})
-		w := newWorker(e, &current, queues, Effect{
-			Name: "toy",
-			Pending: func(_ *state.Tx, after string, limit int) (list []Intent) {
-				mu.Lock()
-				defer mu.Unlock()
-				for _, stream := range pending {
-					if stream > after && len(list) < limit && time.Since(start) >= arrive[stream] {
-						list = append(list, Intent{Stream: stream})
-					}
-				}
-				return list
-			},
-			Call: func(ctx context.Context, intent Intent) (event.Event, error) {
-				return event.PaymentRefunded{}, call(ctx, intent.Stream)
-			},
-		})
-		w.run(ctx)
-		queues.close()
+		}
+		if err := NewWorker(config, s).Run(ctx); err != nil {
+			t.Error(err)
+		}
 	})
 	for _, stream := range good {
 		if _, ended := waited[stream]; !ended {
@@ -214,6 +225,56 @@ func TestLongFailingCallIsNotForgotten(t *testing.T) {
 	if elapsed := waited["m"]; elapsed > 4*time.Minute { // 30 s for its backoff, and 40 s for a turn of all others
 		t.Errorf("waited %v", elapsed)
 	}
+}
+
+// A retry does not wait for a backlog of first attempts, whichever limit has caused it.
+func TestRetryGetsItsTurn(t *testing.T) {
+	streams := []string{"a"}
+	for i := range 2000 {
+		streams = append(streams, fmt.Sprintf("b-%04d", i))
+	}
+	for name, tune := range map[string]func(*Config){
+		"rate":        func(c *Config) { c.Rate = 5 },
+		"concurrency": func(c *Config) { c.Concurrency = 2 },
+		"one slot":    func(c *Config) { c.Concurrency = 1 },
+	} {
+		for _, failure := range []error{errors.New("reset"), ErrUndecided} {
+			var attempts atomic.Int64
+			waited := callAll(t, streams, []string{"a"}, nil, func(ctx context.Context, stream string) error {
+				if sleep.For(ctx, 200*time.Millisecond) == nil && stream == "a" && attempts.Add(1) <= 2 {
+					return failure
+				}
+				return nil
+			}, tune)
+			if waited["a"] > 5*time.Second {
+				t.Errorf("%s, %v: the call waited %v", name, failure, waited["a"])
+			}
+		}
+	}
+}
+
+func TestFailingCallIsListedAndRetriedOnRequest(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var attempts atomic.Int64
+		w := NewWorker(defaults, &toy{pending: []string{"a"}, send: func(context.Context, string) error {
+			return fmt.Errorf("refused %d times", attempts.Add(1))
+		}})
+		started := time.Now()
+		go w.Run(t.Context())
+		defer w.Finish()
+		time.Sleep(time.Minute)
+		failing, before := w.Failing(), attempts.Load()
+		if len(failing) != 1 || failing[0].Attempts != int(before) || failing[0].Error != fmt.Sprintf("refused %d times", before) ||
+			!failing[0].Since.Equal(started) || time.Until(failing[0].Next) < time.Second {
+			t.Fatalf("after %d attempts, the failing calls are %+v", before, failing)
+		}
+		if w.Retry("a", "other") || !w.Retry("a", "") {
+			t.Error("Retry has not told the keys apart")
+		}
+		if time.Sleep(time.Millisecond); attempts.Load() != before+1 {
+			t.Errorf("%d attempts have followed the request", attempts.Load()-before)
+		}
+	})
 }
 
 func longest(waited map[string]time.Duration) time.Duration {

@@ -1,0 +1,120 @@
+package calls
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/outbox"
+)
+
+// A FailingCall is a call whose last attempt has failed, or whose handler has.
+type FailingCall struct {
+	Stream, Key string
+	Since       time.Time
+	Attempts    int
+	// Error is the whole text, which may quote personal values.
+	Error string
+	// IsSettled says that the call is not sent again, so Error and Next are those of its handler.
+	IsSettled bool
+	// Next is the earliest time of the next attempt. It is zero while one is running or due.
+	Next time.Time
+}
+
+// Failing returns this instance's failing calls by stream. Their notes lag behind these values.
+func (w *Worker) Failing() (failing []FailingCall) {
+	b, now := w.backlog, w.now()
+	b.mu.Lock()
+	for _, it := range b.items {
+		if it.err == nil {
+			continue
+		}
+		call := FailingCall{Stream: it.stream, Key: it.key, Since: it.since, Attempts: it.attempts, Error: it.err.Error(), IsSettled: it.isSettled || it.unkept != nil}
+		if !it.isBusy && it.retry.at.After(now) {
+			call.Next = it.retry.at
+		}
+		failing = append(failing, call)
+	}
+	b.mu.Unlock()
+	slices.SortFunc(failing, func(a, b FailingCall) int { return cmp.Compare(a.Stream, b.Stream) })
+	return failing
+}
+
+// errorOf returns the last error of a note, or nil.
+func errorOf(note *outbox.Note) error {
+	if text := cmp.Or(note.HandlerError, note.Error); text != "" {
+		return errors.New(text)
+	}
+	return nil
+}
+
+// Status describes the calls of one worker.
+type Status struct {
+	// Failing counts the pending calls that have failed, including those that wait for a handler of failures.
+	Pending, Failing int
+	// Oldest is the longest time since a pending call was found or began to fail. Queued is the longest wait for a first attempt.
+	Oldest, Queued time.Duration
+	// Details say what an operator should know.
+	Details []string
+}
+
+// A tally counts calls and remembers the oldest.
+type tally struct {
+	count  int
+	stream string
+	since  time.Time
+}
+
+func (t *tally) add(count int, stream string, since time.Time) {
+	if t.count == 0 || since.Before(t.since) {
+		t.stream, t.since = stream, since
+	}
+	t.count += count
+}
+
+// Status returns the worker's status.
+func (w *Worker) Status() (status Status) {
+	const afterSixAttempts = 32 * minBackoff
+	var all, stuck, undecided, unhandled tally
+	b, now := w.backlog, w.now()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for stream, it := range b.items {
+		since := it.found
+		if it.err != nil && !errors.Is(it.err, ErrUndecided) {
+			status.Failing++
+		}
+		if !it.since.IsZero() && it.since.Before(since) { // A restart must not silence an alert.
+			since = it.since
+		}
+		if all.add(it.pending, stream, since); it.unkept != nil || it.isSettled && it.retry.backoff > 0 {
+			undecided.add(1, stream, since)
+		} else if it.retry.backoff >= afterSixAttempts {
+			stuck.add(1, stream, since)
+		}
+	}
+	for stream, u := range b.unhandled {
+		all.add(u.count, stream, u.since)
+		unhandled.add(u.count, stream, u.since)
+	}
+	if status.Pending, status.Failing = all.count, status.Failing+unhandled.count; all.count > 0 {
+		status.Oldest = now.Sub(all.since)
+	}
+	if it := b.head(now); it != nil {
+		status.Queued = now.Sub(cmp.Or(it.notBefore, it.found))
+	}
+	if w.breaker.isOpen() && len(b.retries) > 0 {
+		status.Details = append(status.Details, fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.config.Name))
+	}
+	describe := func(t tally, format string) {
+		if t.count > 0 {
+			status.Details = append(status.Details, fmt.Sprintf(format, t.count, w.config.Name, t.stream))
+		}
+	}
+	describe(stuck, "%d calls of %s have no outcome after several attempts, the oldest in stream %q")
+	describe(undecided, "the handler fails for %d calls of %s, the oldest in stream %q: correct it, as the service's log says")
+	describe(unhandled, "%d calls of %s were given up and have no handler, the oldest in stream %q: declare one with OnFailure")
+	return status
+}
