@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/frameworktest"
 )
 
@@ -45,4 +47,13 @@ func TestCancelAndReturn(t *testing.T) {
 		WhenCalled().Then(paid(february)).
 		When("ada", "subscribe", subscribed{900}).
 		WhenTimePasses(28 * day).Then(billed(march))
+}
+
+func TestChargeThatCannotSucceed(t *testing.T) {
+	err := errors.New("unknown customer")
+	frameworktest.For(t, subscriptions(func(context.Context, string, Charge) (bool, error) {
+		return false, framework.Permanent(err)
+	})).At(lastOfJanuary).
+		When("ada", "subscribe", subscribed{900}).
+		WhenTimePasses(day).WhenCalled().Then(declined(february))
 }
