@@ -6,7 +6,9 @@ import (
 	"maps"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
@@ -26,20 +28,36 @@ func TestOldPayments(t *testing.T) {
 		return
 	}
 	for _, release := range withPayments {
-		t.Run(release, func(t *testing.T) {
+		open := func(t *testing.T) *shopProcess {
 			n := newNodes(t, 1)
 			unpack(t, "testdata/"+release+"-payments.tar.gz", n.Dir)
-			s := n.startNodeForShop(built)
-			want := map[string]audit.Outcome{
+			return n.startNodeForShop(built)
+		}
+		t.Run(release, func(t *testing.T) {
+			s := open(t)
+			s.start(built, noTimeout)
+			s.awaitOutcomes(map[string]audit.Outcome{
 				"done": audit.Shipped, "card": audit.Shipped, "silent": audit.Shipped, "pending": audit.Shipped,
 				"declined": audit.Declined, "cancelled": audit.Cancelled, "broken": audit.InFlight,
-			}
-			s.start(built, noTimeout)
-			s.awaitOutcomes(want)
-			s.stop()
-			s.start(built, "--payment-timeout=1s")
-			want["broken"] = audit.Cancelled
-			s.awaitOutcomes(want)
+			})
+			s.verify()
+		})
+		// The timeout ends now if it counts from the placement. The other orders race with theirs, so they may end in any way.
+		t.Run(release+" timeout", func(t *testing.T) {
+			s := open(t)
+			var events []client.Event
+			s.nodes.Eventually("the unpaid order", func(ctx context.Context) (err error) {
+				events, err = s.nodes.client().Stream(event.OrderEvents, "broken").All(ctx)
+				return err
+			})
+			s.start(built, "--payment-timeout="+max(time.Since(events[0].Time), time.Second).String())
+			s.nodes.Eventually("the end of all orders", func(context.Context) error {
+				report := testshop.Audit(t, s.flags()...)
+				if report.Outcomes[audit.InFlight] > 0 || report.Orders["broken"] != audit.Cancelled || report.Orders["done"] != audit.Shipped {
+					return fmt.Errorf("they are %v", report.Orders)
+				}
+				return nil
+			})
 			s.verify()
 		})
 	}

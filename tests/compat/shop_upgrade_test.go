@@ -23,9 +23,9 @@ import (
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
-// TestShopUpgrade runs this tree's services on the old release's databases, then both releases
-// side by side, and then the old release on the same directories again. The audit passes after each
-// step, so no customer was charged twice. The node keeps the old release throughout.
+// TestShopUpgrade runs this tree's services on the old release's databases, beside an old instance that is left
+// running, and then the old release on the same directories again. The audit passes after each step, so no customer
+// was charged twice. The node keeps the old release throughout.
 func TestShopUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
@@ -53,29 +53,26 @@ func TestShopUpgrade(t *testing.T) {
 
 	upgraded.start(built)
 	n.awaitCheckpoints(checkpoints)
-	if after := settle("upgraded", upgraded); after.Offsets != before.Offsets || after.Money["EUR"] != before.Money["EUR"] {
-		t.Errorf("the upgrade appended or charged: the log went from %s to %s", before.Offsets, after.Offsets)
+	if after := settle("upgraded", upgraded); after.Events != before.Events || after.Money["EUR"] != before.Money["EUR"] {
+		t.Errorf("the upgrade appended or charged: the log went from %d to %d events", before.Events, after.Events)
 	}
 
+	// No call or timer is pending, so the old release may return. It takes the orders that are in flight at the next upgrade.
+	upgraded.stop()
+	upgraded.start(old, "--psp-delay=300ms")
 	beside.start(old)
-	customers.Gateways, customers.CancelAt = []string{upgraded.gateway, beside.gateway}, []string{upgraded.gateway}
+	customers.Gateways, customers.CancelAt = []string{beside.gateway}, []string{beside.gateway}
+	customers.Place(t, 100)()
+	upgraded.stop()
+	upgraded.start(built)
+	customers.Gateways = []string{upgraded.gateway, beside.gateway}
 	customers.Place(t, 200)()
 	if report := settle("side by side", upgraded, beside); report.Outcomes[audit.Cancelled] == 0 {
 		t.Error("no order was cancelled")
 	}
+
 	beside.stop()
-
-	// The old release has to finish the orders that are in flight when this one stops.
-	customers.Gateways = customers.Gateways[:1]
-	customers.Place(t, 40)()
-	upgraded.stop()
-	upgraded.start(old)
-	customers.CancelAt = nil
-	customers.Place(t, 40)()
-	settle("rolled back", upgraded)
-
-	upgraded.stop()
-	upgraded.start(built)
+	customers.Gateways, customers.CancelAt = []string{upgraded.gateway}, nil
 	customers.Place(t, 20)()
 	settle("upgraded again", upgraded)
 }
@@ -148,7 +145,7 @@ func (s *shopProcess) verify() {
 		if status.Parked > 0 {
 			s.t.Fatalf("%s has parked events: %+v", s.program, status)
 		}
-		if err == nil && status.LagEvents > 0 {
+		if err == nil && (status.LagEvents > 0 || status.PendingBackfills != 0) {
 			err = fmt.Errorf("the status is %+v", status)
 		}
 		return err
