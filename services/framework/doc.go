@@ -6,6 +6,7 @@
 //     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
 //   - [NewCall] declares an external call, and [NewTimer] a timer. A handler starts one much as it appends
 //     an event, and the log remembers it until its own handler has decided on the response or at the due time.
+//   - [Backfill] declares a decision that each existing stream takes once.
 //
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so
