@@ -38,6 +38,7 @@ type Stored struct {
 	Batch   record.Batch // nil if nothing can be read at the moment
 	Expired bool         // retention has removed the records before First
 	Aborted bool         // its transaction was aborted, and the queue reads only committed records
+	Events  bool         // the topic is an event store, so the batch may have internal records of a service
 	// LocalStart comes with an error. The records before it are in the tier, so later ones may be readable.
 	LocalStart record.Offset
 }
@@ -220,7 +221,8 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 	if len(st.ahead) > 0 {
 		end = min(end, st.ahead[0])
 	}
-	if !st.options.Delays && !st.options.KeyOrder && st.options.EventTypes == "" && batch.RecordCount() == batch.LastOffsetDelta()+1 {
+	filters := st.options.EventTypes != "" || stored.Events
+	if !st.options.Delays && !st.options.KeyOrder && !filters && batch.RecordCount() == batch.LastOffsetDelta()+1 {
 		st.add(&span{first: st.cursor, last: end - 1}, nil)
 		st.moveCursor(end)
 		return nil

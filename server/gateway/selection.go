@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
 	"github.com/stela-db/stela/server/tags"
 )
@@ -40,12 +42,24 @@ func ofTypes(types []string, required ...string) (query tags.Query) {
 	return query
 }
 
-// filterOf returns a filter for the events that a query selects in the streams with a prefix.
-func filterOf(prefix string, query tags.Query) subscription.Filter {
+// filterOf returns a filter for the events that a query selects.
+func filterOf(query tags.Query) subscription.Filter {
+	return func(e *subscription.Event) bool { return query.Matches(e.Headers, e.Value) }
+}
+
+// topicFilter is filterOf for the streams with a prefix. It skips the internal records of services unless
+// the query names their type. A reader of one stream gets them, because it needs every version.
+func topicFilter(prefix string, query tags.Query) subscription.Filter {
 	start := []byte(prefix)
+	wantsInternal := slices.ContainsFunc(query.Items, func(item tags.Item) bool { return slices.Contains(item.Types, meta.InternalEventType) })
 	return func(e *subscription.Event) bool {
-		return bytes.HasPrefix(e.Key, start) && query.Matches(e.Headers, e.Value)
+		return bytes.HasPrefix(e.Key, start) && query.Matches(e.Headers, e.Value) && (wantsInternal || !isInternal(e))
 	}
+}
+
+func isInternal(e *subscription.Event) bool {
+	eventType, _ := (&record.Record{Headers: e.Headers}).Header(headerPrefix + "type")
+	return string(eventType) == meta.InternalEventType
 }
 
 // parseEventQuery parses a query from valid JSON.

@@ -112,7 +112,7 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 	if err := s.checkVersion(r, counted, string(key), from-1); err != nil {
 		return err
 	}
-	reader, err := subscription.NewStreamReader(topic, key, from, filterOf("", ofTypes(query["type"])))
+	reader, err := subscription.NewStreamReader(topic, key, from, filterOf(ofTypes(query["type"])))
 	if err != nil {
 		return err
 	}

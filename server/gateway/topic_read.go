@@ -65,7 +65,7 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 		}
 		request.after, request.seen = subscription.FormatCursor(topic.ID(), from.offsets), from.seen
 	}
-	reader, err := subscription.NewTopicReader(topic, request.after, filterOf(request.query.Get("prefix"), request.selected))
+	reader, err := subscription.NewTopicReader(topic, request.after, topicFilter(request.query.Get("prefix"), request.selected))
 	if err != nil {
 		return cursorProblem(err)
 	}

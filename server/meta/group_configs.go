@@ -31,6 +31,10 @@ type GroupOptions struct {
 	Sponsor access.Client
 }
 
+// InternalEventType is the type of the records in which a service keeps its calls and timers. They are not
+// events of its domain and may hold a call's request, so queues and readers of a topic must ask for them by name.
+const InternalEventType = "stela.call.started"
+
 // Delivers reports whether a queue wants records of a type. It gets those without one, because their type
 // may be in the value, where only a worker can see it. It also gets the notices of erasures.
 func (o *GroupOptions) Delivers(eventType []byte) bool {
@@ -39,7 +43,7 @@ func (o *GroupOptions) Delivers(eventType []byte) bool {
 			return true
 		}
 	}
-	return o.EventTypes == "" || len(eventType) == 0 || string(eventType) == "stela.stream.truncated"
+	return o.EventTypes == "" && string(eventType) != InternalEventType || len(eventType) == 0 || string(eventType) == "stela.stream.truncated"
 }
 
 // Copies reports whether the dead letters of a topic's records have copies of them. Copies of events outlive

@@ -83,7 +83,7 @@ func GroupKeys() []ConfigKey {
 		},
 		{
 			Name: keyEventTypes, Type: TypeList, Default: "", check: checkEventTypes,
-			Documentation: "The event types to deliver, or empty for all. The queue passes over records whose header ce_type names another.",
+			Documentation: "The event types to deliver, or empty for all but the internal records of services. The queue passes over records whose header ce_type names another.",
 		},
 		{
 			Name: keyShareHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault("group.share.heartbeat.interval.ms"),

@@ -74,7 +74,10 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 			return delivery.Stored{}, errors.Join(apierr.ErrStorage, err)
 		}
 		if batch.LastOffset() >= offset {
-			return delivery.Stored{First: max(offset, batch.BaseOffset()), Batch: batch, Aborted: isAborted(batch, got.Aborted)}, nil
+			return delivery.Stored{
+				First: max(offset, batch.BaseOffset()), Batch: batch, Aborted: isAborted(batch, got.Aborted),
+				Events: r.active.partition.Topic().Options.EventStore,
+			}, nil
 		}
 		if r.slices[0] = rest; len(rest) == 0 {
 			r.slices = r.slices[1:]
