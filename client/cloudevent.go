@@ -1,13 +1,14 @@
 package client
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
@@ -47,7 +48,7 @@ func (e *Event) check() error {
 		if slices.ContainsFunc(e.Extensions[:i], func(earlier Attribute) bool { return earlier.Name == a.Name }) {
 			return fmt.Errorf("extension attribute %s is given twice", a.Name)
 		}
-		if e.isTyped(a.Name) && !validJSON([]byte(a.Value)) {
+		if e.isTyped(a.Name) && !cloudevents.ValidJSON([]byte(a.Value)) {
 			return fmt.Errorf("extension attribute %s is listed in Typed, but %.100q is not an integer or a boolean", a.Name, a.Value)
 		}
 	}
@@ -64,7 +65,7 @@ func (e *Event) checkData() error {
 	case e.Data == nil || form == cloudevents.FormBase64:
 	case !utf8.Valid(e.Data):
 		return errors.New("data is not valid utf-8: set Format to FormatBinary")
-	case form == cloudevents.FormJSON && !validJSON(e.Data):
+	case form == cloudevents.FormJSON && !cloudevents.ValidJSON(e.Data):
 		return errors.New("data is not valid json")
 	case form == cloudevents.FormText && cloudevents.IsJSON(e.contentType()):
 		return errors.New("FormatText needs a ContentType that is not json, such as text/plain")
@@ -101,15 +102,6 @@ func (e *Event) conforms() bool {
 		!slices.ContainsFunc(e.Extensions, func(a Attribute) bool {
 			return !cloudevents.IsName(a.Name) || len(a.Value) > cloudevents.MaxValueBytes
 		}) && e.checkValues() == nil
-}
-
-// validJSON is json.Valid, but several times as fast for the usual event. gjson does not limit nesting, so it only gets data that is
-// too short to exceed the 10,000 levels of encoding/json.
-func validJSON(data []byte) bool {
-	if len(data) <= 2*10_000 {
-		return gjson.ValidBytes(data)
-	}
-	return json.Valid(data)
 }
 
 // contentType returns the type that is stored, "" for none.
@@ -197,8 +189,8 @@ func isReserved(name string) bool {
 
 // decodeEvents parses a batch and numbers the events that come without a version.
 func decodeEvents(body []byte, request ReadRequest) ([]Event, error) {
-	var raw []json.RawMessage
-	if err := json.Unmarshal(body, &raw); err != nil {
+	raw, err := splitArray(body)
+	if err != nil {
 		return nil, fmt.Errorf("parse events: %w", err)
 	}
 	events := make([]Event, 0, len(raw))
@@ -215,26 +207,52 @@ func decodeEvents(body []byte, request ReadRequest) ([]Event, error) {
 	return events, nil
 }
 
+// splitArray returns the elements of a JSON array as parts of it. Parsing them checks their syntax.
+func splitArray(array []byte) (elements []json.RawMessage, _ error) {
+	parsed := gjson.ParseBytes(array)
+	if !parsed.IsArray() || !bytes.HasSuffix(bytes.TrimSpace(array), []byte("]")) {
+		return nil, errors.New("the body is not a json array")
+	}
+	parsed.ForEach(func(_, element gjson.Result) bool {
+		elements = append(elements, array[element.Index:element.Index+len(element.Raw)])
+		return true
+	})
+	return elements, nil
+}
+
 // decodeEvent parses one event. Kafka producers can store anything, so a value that is invalid is
 // kept as well as possible: an error would make the whole stream unreadable.
 func decodeEvent(raw []byte) (Event, error) { return decodeReadEvent(raw, false) }
 
 func decodeReadEvent(raw []byte, hasRecord bool) (Event, error) {
-	var fields map[string]json.RawMessage
-	if err := json.Unmarshal(raw, &fields); err != nil {
-		return Event{}, err
+	object := gjson.ParseBytes(raw)
+	if !cloudevents.ValidJSON(raw) || !object.IsObject() {
+		return Event{}, errors.New("the event is not a json object")
 	}
 	e := Event{Version: -1, Offset: -1}
-	if hasRecord {
-		e.Record = fields["@record"]
-		delete(fields, "@record")
-	}
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if err := e.setField(name, fields[name]); err != nil {
-			return Event{}, fmt.Errorf("attribute %s: %w", name, err)
+	var data, base64Data json.RawMessage
+	var err error
+	object.ForEach(func(name, value gjson.Result) bool {
+		switch {
+		case name.Str == "data":
+			data = []byte(value.Raw)
+		case name.Str == "data_base64":
+			base64Data = []byte(value.Raw)
+		case name.Str == "@record" && hasRecord:
+			e.Record = []byte(value.Raw)
+		default:
+			if err = e.setField(name.Str, value.Raw); err != nil {
+				err = fmt.Errorf("attribute %s: %w", name.Str, err)
+			}
 		}
+		return err == nil
+	})
+	if err != nil {
+		return Event{}, err
 	}
-	e.setData(fields["data"], fields["data_base64"])
+	slices.SortFunc(e.Extensions, func(a, b Attribute) int { return strings.Compare(a.Name, b.Name) })
+	slices.Sort(e.Typed)
+	e.setData(data, base64Data)
 	e.Unchecked = !e.conforms()
 	return e, nil
 }
@@ -245,7 +263,7 @@ func (e *Event) setData(data, base64Data json.RawMessage) {
 	switch {
 	case base64Data != nil && string(base64Data) != "null":
 		if json.Unmarshal(base64Data, &e.Data) != nil {
-			e.Data = []byte(textOf(base64Data))
+			e.Data = []byte(textOf(string(base64Data)))
 		}
 		if isJSON {
 			e.Format = FormatBinary
@@ -254,21 +272,25 @@ func (e *Event) setData(data, base64Data json.RawMessage) {
 		e.Data = data
 	case data == nil || string(data) == "null":
 	default:
-		e.Data, e.Format = []byte(textOf(data)), FormatText
+		e.Data, e.Format = []byte(textOf(string(data))), FormatText
 	}
 }
 
-// textOf returns the content of a JSON string, and any other JSON as it is written.
-func textOf(raw json.RawMessage) string {
+// textOf returns the content of a JSON string, and any other JSON as it is written. The result is a copy, so that an
+// attribute does not keep the whole event's text in memory.
+func textOf(raw string) string {
+	if raw[0] == '"' && !strings.Contains(raw, `\`) && utf8.ValidString(raw) {
+		return strings.Clone(raw[1 : len(raw)-1])
+	}
 	var text string
-	if raw[0] != '"' || json.Unmarshal(raw, &text) != nil {
-		return string(raw)
+	if raw[0] != '"' || json.Unmarshal([]byte(raw), &text) != nil {
+		return strings.Clone(raw)
 	}
 	return text
 }
 
-func (e *Event) setField(name string, raw json.RawMessage) error {
-	if name == "data" || name == "data_base64" || name == "specversion" || string(raw) == "null" {
+func (e *Event) setField(name, raw string) error {
+	if name == "specversion" || raw == "null" {
 		return nil
 	}
 	text := textOf(raw)
@@ -295,6 +317,7 @@ func (e *Event) setField(name string, raw json.RawMessage) error {
 	case "offset":
 		e.Offset, err = strconv.ParseInt(text, 10, 64)
 	default:
+		name = strings.Clone(name)
 		e.Extensions = append(e.Extensions, Attribute{Name: name, Value: text})
 		if raw[0] != '"' {
 			e.Typed = append(e.Typed, name)

@@ -142,8 +142,8 @@ func (c *Client) readEventsAt(ctx context.Context, address, topic string, reques
 		return EventPage{}, false, finalError{errors.New("the response has no Cursor header; is this the HTTP address of a Stela node?")}
 	}
 	page.Position, _ = strconv.ParseInt(got.header.Get("Position"), 10, 64) // The header is optional.
-	var batch []json.RawMessage
-	if err := json.Unmarshal(got.body, &batch); err != nil {
+	batch, err := splitArray(got.body)
+	if err != nil {
 		return EventPage{}, false, finalError{fmt.Errorf("parse events: %w", err)}
 	}
 	if page.Events, err = decodeTopicEvents(batch); err != nil {

@@ -103,8 +103,12 @@ func (p *Problem) rawResponse(date string) []byte {
 // AppendString appends s as a JSON string. Invalid UTF-8 in it becomes the replacement character.
 func AppendString[S ~string | ~[]byte](b []byte, s S) []byte {
 	const digits = "0123456789abcdef"
-	b = append(b, '"')
-	for _, r := range string(s) {
+	plain := 0
+	for plain < len(s) && s[plain] >= ' ' && s[plain] < 0x7f && s[plain] != '"' && s[plain] != '\\' {
+		plain++
+	}
+	b = append(append(b, '"'), s[:plain]...)
+	for _, r := range string(s[plain:]) {
 		switch {
 		case r == '"' || r == '\\':
 			b = append(b, '\\', byte(r))

@@ -22,7 +22,7 @@ const example = `; a line is like {"key":"k","value":"v","headers":[{"name":"n",
 const headerOverhead = 48
 
 // recordMembers ends with those that describe a delivery or a decoding, and mean nothing for a copy.
-var recordMembers = []string{
+var recordMembers = [...]string{
 	"partition", "offset", "time", "key", "value", "headers", "keyBase64", "valueBase64", "timestamp", "topic",
 	"transaction", "version", "effect", "clippedFrom", "receipt", "deliveries", "alone", "spare", "keyDecoded", "valueDecoded",
 	"tstype", "broker", "revision",
@@ -38,11 +38,11 @@ func mayBeFromKcat(object gjson.Result) bool {
 }
 
 func (d *Reader) parseRecord(object gjson.Result) (*Record, error) {
-	values, err := members(object, recordMembers...)
-	if err != nil {
+	values := d.values[:]
+	if err := readMembers(values, object, recordMembers[:]); err != nil {
 		return nil, err
 	}
-	get := func(name string) gjson.Result { return values[slices.Index(recordMembers, name)] }
+	get := func(name string) gjson.Result { return values[slices.Index(recordMembers[:], name)] }
 	r := &Record{Topic: get("topic").String(), Transaction: get("transaction").String(), Effect: Effect(get("effect").String())}
 	switch {
 	case !get("value").Exists() && get("valueBase64").Type == gjson.Null: // A tombstone deletes its key, so it must be explicit.
@@ -197,12 +197,21 @@ func integer(name string, value gjson.Result, bits int) (int64, error) {
 // members returns the values of an object in the order of names. It rejects other and repeated
 // members, whose data would be lost.
 func members(object gjson.Result, names ...string) ([]gjson.Result, error) {
-	if !object.IsObject() {
-		return nil, errors.New("expected a JSON object" + example)
-	}
 	values := make([]gjson.Result, len(names))
-	return values, each(object, func(name, value gjson.Result) error {
-		i := slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name.Str) })
+	return values, readMembers(values, object, names)
+}
+
+// readMembers is members with the caller's memory.
+func readMembers(values []gjson.Result, object gjson.Result, names []string) error {
+	if !object.IsObject() {
+		return errors.New("expected a JSON object" + example)
+	}
+	clear(values)
+	return each(object, func(name, value gjson.Result) error {
+		i := slices.Index(names, name.Str)
+		if i < 0 {
+			i = slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name.Str) })
+		}
 		if i < 0 && mayBeFromKcat(object) {
 			i = slices.Index(names, kcatNames[name.Str])
 		}

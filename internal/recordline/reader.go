@@ -14,6 +14,7 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/cloudevents"
 )
 
 // maxLineBytes has room for the largest record, even if JSON escapes all its characters.
@@ -31,7 +32,8 @@ type Reader struct {
 	OnTopic func(*Topic) error
 	OnEnd   func(records int64) error
 
-	headerBytes int // counts towards MaxHeaderBytes
+	headerBytes int                              // counts towards MaxHeaderBytes
+	values      [len(recordMembers)]gjson.Result // of the current record
 }
 
 // Read visits the records of a text. visit may keep them. Errors name the line.
@@ -135,7 +137,7 @@ func checkSyntax(text []byte) error {
 			return fmt.Errorf("the record is %w, so 'kcat -J' wrote invalid JSON; read the topic with 'stela consume -o json' instead", charset.ErrNotUTF8)
 		}
 		return fmt.Errorf("the text is %w; convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'", charset.ErrNotUTF8)
-	case !json.Valid(text):
+	case !cloudevents.ValidJSON(text):
 		return fmt.Errorf("%w%s", json.Unmarshal(text, &struct{}{}), example)
 	case bytes.Contains(text, []byte(`\u`)) && charset.CheckJSON(text) != nil:
 		return errors.New("a string has half of a surrogate pair; write the whole character")

@@ -27,6 +27,9 @@ type splitter struct {
 func (s *splitter) split(data []byte, atEnd bool) (advance int, object []byte, err error) {
 	for i := s.scanned; i < len(data); i++ {
 		c := data[i]
+		if s.inString && !s.escaped && c > '\r' && c != '"' && c != '\\' { // Most bytes change nothing.
+			continue
+		}
 		if s.depth == 0 {
 			s.start = s.line
 			if advance = i; c != '{' {

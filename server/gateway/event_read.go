@@ -3,7 +3,6 @@ package gateway
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -78,7 +77,7 @@ func appendData(b, value []byte, form cloudevents.Form) []byte {
 		return b
 	case form == cloudevents.FormText && utf8.Valid(value):
 		return appendMember(b, "data", string(value))
-	case form == cloudevents.FormJSON && utf8.Valid(value) && json.Valid(value) &&
+	case form == cloudevents.FormJSON && utf8.Valid(value) && cloudevents.ValidJSON(value) &&
 		(len(value) <= 2*maxReadDepth || !errors.Is(cloudevents.CheckLimits(value, maxReadDepth), cloudevents.ErrTooDeep)):
 		return append(append(b, `,"data":`...), value...)
 	}

@@ -23,7 +23,7 @@ func checkJSON(b []byte) error {
 	if err := cloudevents.CheckLimits(b, cloudevents.MaxDepth); err != nil {
 		return err
 	}
-	if !json.Valid(b) {
+	if !cloudevents.ValidJSON(b) {
 		var discard json.RawMessage
 		if err := json.Unmarshal(b, &discard); err != nil {
 			return fmt.Errorf("the body is not json: %w", err)

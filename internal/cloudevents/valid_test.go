@@ -1,4 +1,4 @@
-package client
+package cloudevents
 
 import (
 	"encoding/json"
@@ -14,7 +14,7 @@ func FuzzValidJSON(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if got := validJSON(data); got != json.Valid(data) {
+		if got := ValidJSON(data); got != json.Valid(data) {
 			t.Errorf("%q is valid: %v, unlike for encoding/json", data, got)
 		}
 	})
@@ -22,7 +22,7 @@ func FuzzValidJSON(f *testing.F) {
 
 func TestValidJSONLimitsNesting(t *testing.T) {
 	for depth, want := range map[int]bool{10_000: true, 10_001: false} {
-		if got := validJSON([]byte(strings.Repeat("[", depth) + strings.Repeat("]", depth))); got != want {
+		if got := ValidJSON([]byte(strings.Repeat("[", depth) + strings.Repeat("]", depth))); got != want {
 			t.Errorf("%d levels are valid: %v", depth, got)
 		}
 	}
@@ -30,7 +30,7 @@ func TestValidJSONLimitsNesting(t *testing.T) {
 
 func BenchmarkValidJSON(b *testing.B) {
 	data := []byte(`{"order":"9827","total":12900,"lines":[` + strings.Repeat(`{"sku":"blue-shirt-xl","quantity":2,"price":2150},`, 5) + `null]}`)
-	for name, valid := range map[string]func([]byte) bool{"validJSON": validJSON, "json.Valid": json.Valid} {
+	for name, valid := range map[string]func([]byte) bool{"ValidJSON": ValidJSON, "json.Valid": json.Valid} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
 				valid(data)
