@@ -80,6 +80,24 @@ type TagCursor struct {
 	inMemory  record.Offset    // recent has all events from this offset on
 	stored    *pebble.Iterator // nil until a search reaches further back
 	key       []byte
+	ahead     map[tagSearch]*tagWindow
+}
+
+type tagSearch struct {
+	hash     TagHash
+	backward bool
+}
+
+// maxTagWindow bounds how many rows a seek reads ahead. A step costs a small part of a seek, and two common tags that
+// rarely meet would otherwise need a seek for each of their events.
+const maxTagWindow = 256
+
+// A tagWindow has all stored offsets of a tag from where a seek began up to the last in its list. Those of a backward
+// search are negated, so that they ascend in both directions.
+type tagWindow struct {
+	from    record.Offset
+	offsets []record.Offset
+	hits    int // the seeks that it has spared
 }
 
 // Tags opens a cursor, which the caller must close.
@@ -127,25 +145,58 @@ func (c *TagCursor) seekRecent(hash TagHash, from record.Offset, backward bool) 
 	return -1
 }
 
-func (c *TagCursor) seekStored(hash TagHash, from record.Offset, backward bool) (_ record.Offset, err error) {
+func (c *TagCursor) seekStored(hash TagHash, from record.Offset, backward bool) (record.Offset, error) {
+	sign := record.Offset(1)
+	if backward {
+		sign = -1
+	}
+	if c.ahead == nil {
+		c.ahead = map[tagSearch]*tagWindow{}
+	}
+	w := c.ahead[tagSearch{hash, backward}]
+	if w == nil {
+		w = &tagWindow{}
+		c.ahead[tagSearch{hash, backward}] = w
+	}
+	if i, _ := slices.BinarySearch(w.offsets, sign*from); i < len(w.offsets) && sign*from >= w.from {
+		w.hits++
+		return sign * w.offsets[i], nil
+	}
+	// The window grows only while it is used, because a search that leaps far would waste the steps.
+	size := min(4*w.hits+min(len(w.offsets), 1)+1, maxTagWindow)
+	*w = tagWindow{from: sign * from, offsets: w.offsets[:0]}
+	err := c.scanStored(hash, from, backward, func(offset record.Offset) bool {
+		w.offsets = append(w.offsets, sign*offset)
+		return len(w.offsets) < size
+	})
+	if err != nil || len(w.offsets) == 0 {
+		return -1, err
+	}
+	return sign * w.offsets[0], nil
+}
+
+// scanStored visits the offsets of a tag that Pebble has, starting at from, until visit returns false.
+func (c *TagCursor) scanStored(hash TagHash, from record.Offset, backward bool, visit func(record.Offset) bool) (err error) {
 	if c.stored == nil {
 		prefix := partitionPrefix(kindTag, c.partition)
 		if c.stored, err = c.index.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix), UseL6Filters: true}); err != nil {
-			return -1, fmt.Errorf("read index: %w", err)
+			return fmt.Errorf("read index: %w", err)
 		}
 	}
-	seek := c.stored.SeekPrefixGE
+	seek, step := c.stored.SeekPrefixGE, c.stored.Next
 	if backward {
-		seek, from = c.stored.SeekLT, from+1
+		seek, step, from = c.stored.SeekLT, c.stored.Prev, from+1
 	}
 	c.key = tagKey{c.partition, hash}.appendRow(c.key[:0], from)
-	if !seek(c.key) || !bytes.HasPrefix(c.stored.Key(), c.key[:tagOffsetAt]) {
-		return -1, c.stored.Error()
+	for ok := seek(c.key); ok && bytes.HasPrefix(c.stored.Key(), c.key[:tagOffsetAt]); ok = step() {
+		if len(c.stored.Key()) != tagKeyBytes {
+			return corrupt(c.stored.Key(), nil)
+		}
+		if !visit(record.Offset(order.Uint64(c.stored.Key()[tagOffsetAt:]))) {
+			break
+		}
 	}
-	if len(c.stored.Key()) != tagKeyBytes {
-		return -1, corrupt(c.stored.Key(), nil)
-	}
-	return record.Offset(order.Uint64(c.stored.Key()[tagOffsetAt:])), nil
+	return c.stored.Error()
 }
 
 // Close releases the cursor.

@@ -58,6 +58,10 @@ func TestSeekTagsInTables(t *testing.T) {
 		check(offset%distinct, offset-1, true, offset-distinct)
 		check(-1, offset, true, offset)
 	}
+	for offset := events - 1; offset >= 0; offset -= 2 { // These seeks follow what the cursor has read ahead.
+		check(-1, offset, true, offset)
+		check(5, offset, true, offset-(offset+distinct-5)%distinct)
+	}
 }
 
 func BenchmarkSeekNewTag(b *testing.B) {
