@@ -1,7 +1,6 @@
 package eventstore
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -20,7 +19,7 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
-// maxConcurrentAppends is how many streams of one batch are appended to at a time.
+// maxConcurrentAppends is how many groups of one batch are appended at a time.
 const maxConcurrentAppends = 32
 
 // Repartition stores a batch that a Kafka producer sent to the wrong partition of a topic. It
@@ -28,7 +27,7 @@ const maxConcurrentAppends = 32
 // that the producer chose. After an error, some of the records may be stored. With noRetry, an event
 // that cannot be compared with a cold one counts as new.
 func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch, noRetry bool) error {
-	groups, err := s.groupByKey(batch)
+	groups, err := s.groupRecords(batch, len(topic.Partitions))
 	if err != nil {
 		return err
 	}
@@ -62,31 +61,34 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 	return err
 }
 
-// A keyGroup holds the records of one key, in batches that fit into a message between nodes.
-type keyGroup struct {
-	key     []byte // nil for the records that belong to no stream
-	batches []*record.Builder
-	hasIDs  bool // every record has an event id
+// A recordGroup holds records that are appended together, in batches that fit into a message between nodes.
+type recordGroup struct {
+	partition int32 // noStream for the records without a key
+	batches   []*record.Builder
+	hasIDs    bool // every record has an event id
 
 	tierHangs *atomic.Bool // for the whole batch; nil without noRetry or a tier
 }
 
-// groupByKey returns the records of a batch by key, in the order in which the keys first occur.
-func (s *Store) groupByKey(batch record.Batch) ([]*keyGroup, error) {
-	byKey := map[string]*keyGroup{}
-	var groups []*keyGroup
+const noStream = -1
+
+// groupRecords returns the records of a batch by partition. None of them expects a version, so no stream's
+// conflict can reject the records of another.
+func (s *Store) groupRecords(batch record.Batch, partitions int) ([]*recordGroup, error) {
+	byPartition := map[int32]*recordGroup{}
+	var groups []*recordGroup
 	for r, err := range s.config.Records(batch) {
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)
 		}
-		name := "-" // A null key differs from an empty one.
+		partition := int32(noStream)
 		if r.Key != nil {
-			name = "+" + string(r.Key)
+			partition = streams.PartitionFor(r.Key, partitions)
 		}
-		group := byKey[name]
+		group := byPartition[partition]
 		if group == nil {
-			group = &keyGroup{key: bytes.Clone(r.Key), hasIDs: true}
-			byKey[name] = group
+			group = &recordGroup{partition: partition, hasIDs: true}
+			byPartition[partition] = group
 			groups = append(groups, group)
 		}
 		group.add(&r, batch.Timestamp(&r))
@@ -94,7 +96,7 @@ func (s *Store) groupByKey(batch record.Batch) ([]*keyGroup, error) {
 	return groups, nil
 }
 
-func (g *keyGroup) add(r *record.Record, timestamp int64) {
+func (g *recordGroup) add(r *record.Record, timestamp int64) {
 	id, _ := streams.EventIdentity(r)
 	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
 		g.batches = append(g.batches, record.NewBuilder())
@@ -113,11 +115,11 @@ func recordBytes(r *record.Record) int {
 	return n
 }
 
-func (s *Store) appendGroup(ctx context.Context, topic *meta.Topic, chosen Partition, group *keyGroup) error {
+func (s *Store) appendGroup(ctx context.Context, topic *meta.Topic, chosen Partition, group *recordGroup) error {
 	to := chosen
-	if group.key != nil {
+	if group.partition != noStream {
 		var err error
-		if to, err = s.config.Cluster.Partition(topic, streams.PartitionFor(group.key, len(topic.Partitions))); err != nil {
+		if to, err = s.config.Cluster.Partition(topic, group.partition); err != nil {
 			return err
 		}
 	}
@@ -130,13 +132,13 @@ func (s *Store) appendGroup(ctx context.Context, topic *meta.Topic, chosen Parti
 }
 
 // appendPart appends one batch with records of a group.
-func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, builder *record.Builder) error {
+func (s *Store) appendPart(ctx context.Context, to Partition, group *recordGroup, builder *record.Builder) error {
 	f, err := s.encode(builder)
 	if err != nil {
 		return err
 	}
 	defer f.Release()
-	if group.key == nil {
+	if group.partition == noStream {
 		return to.Produce(ctx, f, false)
 	}
 	produce := func(ctx context.Context, noRetry bool) error {
@@ -162,7 +164,7 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 	return produce(ctx, true)
 }
 
-// forwardRepartitioned sends records of one key to the leader of their partition.
+// forwardRepartitioned sends records to the leader of their partition.
 //
 //	request:  partition, timeout, no retry, batch
 //	response: nothing
