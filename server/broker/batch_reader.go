@@ -46,10 +46,10 @@ func (r *batchReader) Prefetch(ctx context.Context, offsets iter.Seq[record.Offs
 }
 
 func (r *batchReader) ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error {
-	if r.held == nil || !r.run.Holds(offset) {
+	if r.stored == nil || !r.run.Holds(offset) {
 		r.load(offset)
 	}
-	if r.held == nil { // The run is not planned, or is cold, moved or damaged.
+	if r.stored == nil { // The run is not planned, or is cold, moved or damaged.
 		return r.partition.visitBatchAt(ctx, span{from: offset}, visit)
 	}
 	batch, _, err := sliceBatches(r.stored, offset, 0, true)
@@ -62,7 +62,7 @@ func (r *batchReader) ReadBatch(ctx context.Context, offset record.Offset, visit
 	return visit(batch)
 }
 
-// load reads the planned run that holds an offset, or leaves held nil.
+// load reads the planned run that holds an offset, or leaves stored nil.
 func (r *batchReader) load(offset record.Offset) {
 	r.Close()
 	s := r.partition.shard
@@ -70,6 +70,6 @@ func (r *batchReader) load(offset record.Offset) {
 	if at < 0 || r.planned[at].IsCold() || r.restores != s.Restores() {
 		return
 	}
-	r.read(s, &r.planned[at])
+	r.read(s, &r.planned[at], true)
 	r.planned = r.planned[at+1:]
 }

@@ -52,6 +52,7 @@ type Broker struct {
 	config        Config
 	logger        *slog.Logger
 	decompressor  decompressor
+	splitRuns     splitRuns
 	forwarding    sync.Map // see forwardingSlots
 	partitions    partitionTable
 	controller    *controller.Controller
