@@ -128,6 +128,26 @@ func (m *versionModel) check(t *rapid.T, key string) {
 	}
 }
 
+// checkFound asks for the versions at random offsets, of which many belong to other streams.
+func (m *versionModel) checkFound(t *rapid.T, keys []string) {
+	m.must(t, m.index.flushMemtables())
+	queries := make([]VersionQuery, rapid.IntRange(1, 12).Draw(t, "queries"))
+	for i := range queries {
+		key, offset := rapid.SampledFrom(keys).Draw(t, "key"), rapid.Int64Range(0, int64(m.next)).Draw(t, "offset")
+		queries[i] = VersionQuery{Key: []byte(key), Offset: record.Offset(offset), Version: new(int64(-1))}
+	}
+	m.must(t, m.index.FindStoredVersions(modelPartition, queries))
+	for _, q := range queries {
+		want, versions := int64(-1), m.streams[string(q.Key)]
+		if i := slices.IndexFunc(versions, func(v StreamVersion) bool { return v.Offset == q.Offset }); i >= 0 {
+			want = versions[i].Version
+		}
+		if *q.Version != want {
+			t.Fatalf("stream %q at offset %d: version %d, want %d", q.Key, q.Offset, *q.Version, want)
+		}
+	}
+}
+
 // Lookups give the same results for versions in memtables, in rows of their own and in shared rows,
 // whether the filter of streams is loaded or not.
 func TestVersionsMatchModel(t *testing.T) {
@@ -145,6 +165,7 @@ func TestVersionsMatchModel(t *testing.T) {
 			"restart":         func(t *rapid.T) { m.reopen(t) },
 			"restore":         func(t *rapid.T) { m.restore(t, keys) },
 			"drop":            func(t *rapid.T) { m.dropBefore(t, record.Offset(rapid.Int64Range(0, int64(m.next)).Draw(t, "offset"))) },
+			"find by offset":  func(t *rapid.T) { m.checkFound(t, keys) },
 			"load the filter": func(*rapid.T) { awaitStreamFilter(m.index) },
 			"":                func(t *rapid.T) { m.check(t, key.Draw(t, "key")) },
 		})

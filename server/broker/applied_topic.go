@@ -103,6 +103,15 @@ func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit in
 	return versions, err
 }
 
+func (t appliedTopic) FindStoredVersions(partition int32, queries []index.VersionQuery) error {
+	return t.read(partition, func(p *partitionState) error {
+		if err := t.broker.config.Index.FindStoredVersions(p.id, queries); err != nil {
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+		return nil
+	})
+}
+
 func (t appliedTopic) StreamStart(partition int32, key []byte) (int64, int64, error) {
 	var start layout.StreamStart
 	err := t.read(partition, func(p *partitionState) (err error) {

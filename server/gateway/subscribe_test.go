@@ -57,6 +57,8 @@ func (fixedTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0
 
 func (fixedTopic) IndexesTags() bool { return false }
 
+func (fixedTopic) FindStoredVersions(int32, []index.VersionQuery) error { return nil }
+
 func (fixedTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 
 func (fixedTopic) Await(ctx context.Context, _ []subscription.End) { <-ctx.Done() }

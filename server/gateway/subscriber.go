@@ -142,7 +142,8 @@ func (u *subscriber) encode(page *subscription.Page) []byte {
 	if len(page.Events) == 0 {
 		return []byte("id: " + u.server.issue(page.Position) + "\n\n")
 	}
-	var flush, event []byte
+	var event []byte
+	flush := make([]byte, 0, subscription.Bytes(page.Events))
 	for i := range page.Events {
 		e := &page.Events[i]
 		if u.oneStream {

@@ -71,6 +71,7 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	}
 	request.seen = max(request.seen, reader.Offset(0))
 	reader.UseIndex(request.selected)
+	reader.OnlyPrefix(request.query.Get("prefix"))
 	if err := reader.AwaitCursor(r.Context); err != nil {
 		return cursorProblem(err)
 	}
@@ -93,7 +94,7 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 }
 
 func encodeTopicEvents(topic string, events []subscription.Event) []byte {
-	body := []byte{'['}
+	body := append(make([]byte, 0, subscription.Bytes(events)+len("[]\n")), '[')
 	for i := range events {
 		if i > 0 {
 			body = append(body, ',')

@@ -29,6 +29,8 @@ type Reader interface {
 	position() string
 	advance(*Page)
 	source() Topic
+	// interest returns the streams that the reader follows, with their partitions. It returns no partitions for all streams.
+	interest() (interest, []int32)
 }
 
 // A Subscriber receives the pages of a subscription. An error from it ends the subscription.
@@ -44,16 +46,28 @@ type Subscriber interface {
 // A Scheduler runs subscriptions. It limits how many of them read at a time, which leaves processor
 // time for appends when one event wakes thousands. Sending takes no turn, and neither does waiting
 // for events or for the tier.
-type Scheduler struct{ turns chan struct{} }
+type Scheduler struct {
+	turns   chan struct{}
+	watches watches
+}
 
 // NewScheduler returns a scheduler that allows the given number of concurrent reads.
-func NewScheduler(reads int) *Scheduler { return &Scheduler{turns: make(chan struct{}, reads)} }
+func NewScheduler(reads int) *Scheduler {
+	return &Scheduler{turns: make(chan struct{}, reads), watches: watches{byPartition: map[watchedPartition]*watch{}}}
+}
 
 // Follow sends a subscriber its starting position and then every event from there on, once and in
 // order. It returns the error that ended the subscription, which is ctx's error if ctx ended.
 func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 	if _, err := to.Send(ctx, &Page{Position: r.position()}); err != nil {
 		return err
+	}
+	var grown signal // nil if every append concerns the reader
+	if wanted, partitions := r.interest(); len(partitions) > 0 {
+		grown = make(signal, 1)
+		for _, p := range partitions {
+			defer s.watches.join(r.source(), p, wanted, grown)()
+		}
 	}
 	due := time.Now().Add(Heartbeat)
 	var busy time.Duration
@@ -70,6 +84,7 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 			busy = 0
 			continue
 		}
+		grown.clear() // The read sees whatever has raised it.
 		var page Page
 		page, busy, err = s.read(ctx, r, limits)
 		stuck := errors.Is(err, apierr.ErrLoading)
@@ -97,7 +112,11 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 			if download = (downloadWait{}); woken && missed {
 				_ = sleep.For(ctx, restAfterMiss) // The loop checks the context.
 			}
-			woken = await(ctx, r, &page, time.Until(due))
+			if grown != nil {
+				woken = grown.await(ctx, time.Until(due))
+			} else {
+				woken = await(ctx, r, &page, time.Until(due))
+			}
 		}
 	}
 	return ctx.Err()

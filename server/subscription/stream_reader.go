@@ -132,3 +132,7 @@ func (r *StreamReader) position() string { return versionBefore(r.next) }
 func (r *StreamReader) advance(page *Page) { r.next = page.next[0] }
 
 func (r *StreamReader) source() Topic { return r.topic }
+
+func (r *StreamReader) interest() (interest, []int32) {
+	return interest{key: string(r.key)}, []int32{r.partition}
+}

@@ -98,6 +98,8 @@ func (*fakeTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0
 
 func (*fakeTopic) IndexesTags() bool { return false }
 
+func (*fakeTopic) FindStoredVersions(int32, []index.VersionQuery) error { return nil }
+
 func (*fakeTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 
 func (f *fakeTopic) Await(ctx context.Context, ends []End) {

@@ -8,12 +8,12 @@
 // A subscription is one loop that reads from its position and waits at the end. It never switches
 // from history to live events, so it cannot miss an event in between, and nothing is queued for a
 // slow subscriber. Appends do no work for subscribers except to wake those that are waiting.
+// One watch for each partition reads the new keys, so that a subscriber of some streams sleeps through the others.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package subscription
 
 import (
-	"bytes"
 	"context"
 	"iter"
 	"slices"
@@ -42,6 +42,8 @@ type Topic interface {
 	Prefetch(ctx context.Context, places iter.Seq2[int32, record.Offset])
 	// Versions is index.Index.Versions for a partition of the topic.
 	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
+	// FindStoredVersions is the method of index.Index for a partition of the topic.
+	FindStoredVersions(partition int32, queries []index.VersionQuery) error
 	// StreamStart returns the first version of a stream that is not truncated.
 	// The versions below erased are erased, or are about to be.
 	StreamStart(partition int32, key []byte) (start, erased int64, _ error)
@@ -83,10 +85,21 @@ type Event struct {
 
 // Clone returns a copy that stays valid after a scan.
 func (e *Event) Clone() Event {
-	c := *e
-	c.Key, c.Value, c.Headers = bytes.Clone(e.Key), bytes.Clone(e.Value), make([]record.Header, len(e.Headers))
+	c, size := *e, len(e.Key)+len(e.Value)
+	for _, h := range e.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	all := make([]byte, 0, size) // One allocation serves all parts.
+	clone := func(part []byte) []byte {
+		if part == nil {
+			return nil
+		}
+		all = append(all, part...)
+		return all[len(all)-len(part) : len(all) : len(all)]
+	}
+	c.Key, c.Value, c.Headers = clone(e.Key), clone(e.Value), make([]record.Header, len(e.Headers))
 	for i, h := range e.Headers {
-		c.Headers[i] = record.Header{Key: bytes.Clone(h.Key), Value: bytes.Clone(h.Value)}
+		c.Headers[i] = record.Header{Key: clone(h.Key), Value: clone(h.Value)}
 	}
 	return c
 }
@@ -97,6 +110,14 @@ func (e *Event) size() int {
 	n := fixed + len(e.Key) + len(e.Value)
 	for _, h := range e.Headers {
 		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// Bytes estimates the size of events in a response.
+func Bytes(events []Event) (n int) {
+	for i := range events {
+		n += events[i].size()
 	}
 	return n
 }

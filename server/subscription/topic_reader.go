@@ -26,6 +26,7 @@ type TopicReader struct {
 	topic   Topic
 	filter  Filter
 	matcher tags.Matcher // finds all events that pass the filter in the index; may be nil
+	prefix  string       // of the keys of all events that pass the filter
 	offsets []int64      // by partition
 }
 
@@ -181,3 +182,13 @@ func (r *TopicReader) position() string { return FormatCursor(r.topic.ID(), r.of
 func (r *TopicReader) advance(page *Page) { r.offsets = page.next }
 
 func (r *TopicReader) source() Topic { return r.topic }
+
+// OnlyPrefix spares a subscription the appends to streams without a prefix. The reader's filter must reject them too.
+func (r *TopicReader) OnlyPrefix(prefix string) { r.prefix = prefix }
+
+func (r *TopicReader) interest() (_ interest, partitions []int32) {
+	for p := 0; p < len(r.offsets) && r.prefix != ""; p++ {
+		partitions = append(partitions, int32(p))
+	}
+	return interest{key: r.prefix, isPrefix: true}, partitions
+}

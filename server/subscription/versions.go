@@ -15,9 +15,22 @@ const versionsPerLookup = 16
 
 // setVersions gives events of one partition their versions, which records do not carry.
 func setVersions(topic Topic, events []Event) error {
+	queries := make([]index.VersionQuery, len(events))
+	for i := range events {
+		e := &events[i]
+		e.Version, queries[i] = -1, index.VersionQuery{Key: e.Key, Offset: e.Offset, Version: &e.Version}
+	}
+	if len(events) > versionsPerLookup { // A subscriber that keeps up gets few events, whose versions are in memory.
+		if err := topic.FindStoredVersions(events[0].Partition, queries); err != nil {
+			return err
+		}
+	}
 	known := map[string][]index.StreamVersion{} // the result of each stream's last lookup
 	for i := range events {
 		e := &events[i]
+		if e.Version >= 0 {
+			continue
+		}
 		versions := known[string(e.Key)]
 		at, found := findOffset(versions, e.Offset)
 		if !found {
