@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 )
 
@@ -30,15 +32,20 @@ const (
 
 // A Desc describes a family of series whose values are read for each scrape.
 type Desc struct {
-	kind prometheus.ValueType
-	desc *prometheus.Desc
+	kind       Kind
+	name, help string
+	labels     []string
+	sorted     []int // the indexes of labels in the order of their names
 }
 
 // NewDesc returns a description. Only names of counters end in _total.
 // labels are the names of the labels, in the order in which Emit takes their values.
 func NewDesc(kind Kind, name, help string, labels ...string) *Desc {
-	valueType := map[Kind]prometheus.ValueType{KindCounter: prometheus.CounterValue, KindGauge: prometheus.GaugeValue, KindUntyped: prometheus.UntypedValue}[kind]
-	return &Desc{kind: valueType, desc: prometheus.NewDesc(name, help, labels, nil)}
+	d := &Desc{kind: kind, name: name, help: help, labels: labels}
+	for _, label := range slices.Sorted(slices.Values(labels)) {
+		d.sorted = append(d.sorted, slices.Index(labels, label))
+	}
+	return d
 }
 
 // An Emit function takes one sample. There must be a value for each label of the description.
@@ -122,6 +129,8 @@ func (r *Registry) Write(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("gather metrics: %w", err)
 	}
+	families = append(families, r.observe()...)
+	slices.SortFunc(families, func(a, b *dto.MetricFamily) int { return strings.Compare(a.GetName(), b.GetName()) })
 	encoder := expfmt.NewEncoder(w, expfmt.NewFormat(expfmt.TypeTextPlain))
 	for _, family := range families {
 		if err := encoder.Encode(family); err != nil {
@@ -169,7 +178,7 @@ func labelValue(text string) string {
 }
 
 // collector implements prometheus.Collector for a registry. It has no descriptions in advance,
-// since the functions of Observe emit different series at different times.
+// since series are added at any time.
 type collector struct{ registry *Registry }
 
 // Describe implements prometheus.Collector.
@@ -178,19 +187,9 @@ func (c collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.registry.mu.Lock()
-	all, reads := c.registry.series, c.registry.reads
+	all := c.registry.series
 	c.registry.mu.Unlock()
 	for _, s := range all {
 		out <- s.read(s.desc)
-	}
-	emit := func(desc *Desc, value float64, labelValues ...string) {
-		valid := make([]string, len(labelValues))
-		for i, text := range labelValues {
-			valid[i] = labelValue(text)
-		}
-		out <- prometheus.MustNewConstMetric(desc.desc, desc.kind, value, valid...)
-	}
-	for _, read := range reads {
-		read(emit)
 	}
 }
