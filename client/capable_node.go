@@ -76,7 +76,7 @@ func (c *Client) onCapableNode(ctx context.Context, timeout time.Duration, attem
 			if failures++; served {
 				failures, lastServed = 0, time.Now()
 			}
-			if isFinal(err, failures, time.Since(lastServed)) {
+			if isFinal(err, failures, time.Since(lastServed)) || i == nodes-1 && IsUnknownQueue(err) && ctx.Value(probeKey{}) != nil {
 				return err
 			}
 			if !errors.Is(ctx.Err(), context.Canceled) { // The next call also starts with the next node.

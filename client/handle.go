@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -17,6 +18,7 @@ type Command struct {
 	// ID stays the same when the command is repeated.
 	ID string
 	// Decide returns the events to append, without ids. It may be called several times, so it must have no side effects.
+	// It may change history, but must not keep it.
 	Decide func(history []Event) ([]Event, error)
 	// AllowTruncated decides also on a truncated stream, which has forgotten its earlier commands.
 	AllowTruncated bool
@@ -42,7 +44,6 @@ func (s *Stream) Handle(ctx context.Context, command Command) (HandleResult, err
 		if err != nil || len(events) == 0 {
 			return result, err
 		}
-		events = slices.Clone(events)
 		for i := range events {
 			if events[i].ID != "" {
 				return HandleResult{}, errors.New("a command's events get their ids from it: leave ID empty")
@@ -60,13 +61,14 @@ func (s *Stream) Handle(ctx context.Context, command Command) (HandleResult, err
 }
 
 func (s *Stream) decide(ctx context.Context, command Command) (HandleResult, []Event, error) {
-	history, err := s.load(ctx)
+	loaded, err := s.load(ctx)
 	if err != nil {
 		return HandleResult{}, nil, err
 	}
-	result := HandleResult{Version: -1}
+	defer func() { s.client.streams.put(loaded, cmp.Or(s.client.config.CacheBytes, defaultCacheBytes)) }()
+	history, prefix, result := loaded.events, command.ID+"/", HandleResult{Version: -1}
 	for i := range slices.Backward(history) {
-		if ordinal, found := strings.CutPrefix(history[i].ID, command.ID+"/"); found && ordinal != "" && strings.Trim(ordinal, "0123456789") == "" {
+		if ordinal, found := strings.CutPrefix(history[i].ID, prefix); found && ordinal != "" && strings.Trim(ordinal, "0123456789") == "" {
 			return HandleResult{history[i].Version, true}, nil, nil
 		}
 		result.Version = max(result.Version, history[i].Version)
@@ -74,6 +76,7 @@ func (s *Stream) decide(ctx context.Context, command Command) (HandleResult, []E
 	if len(history) > 0 && history[0].Version > 0 && !command.AllowTruncated {
 		return HandleResult{}, nil, &TruncatedError{Topic: s.topic, Key: s.key, Start: history[0].Version}
 	}
-	events, err := command.Decide(cloneEvents(history))
-	return result, events, err
+	loaded.spare = lend(history, loaded.spare)
+	decided, err := command.Decide(slices.Clip(loaded.spare))
+	return result, lend(decided, nil), err // They may share memory with the history, which the next command gets.
 }

@@ -1,10 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -55,52 +55,47 @@ func (c *Client) Producer(config ProducerConfig) (*Producer, error) {
 // while the cluster has no leader, until ctx ends. A record that is in flight then is waited for, since its outcome is
 // unknown.
 func (p *Producer) Produce(ctx context.Context, records ...*Record) error {
-	var (
-		mu    sync.Mutex // guards first
-		first error
-		wait  sync.WaitGroup
-	)
-	for _, r := range records {
-		wait.Add(1)
-		p.ProduceAsync(ctx, r, func(_ *Record, err error) {
-			defer wait.Done()
-			if err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				if first == nil {
-					first = err
-				}
-			}
-		})
+	wires, finish := make([]*kgo.Record, len(records)), make(map[*kgo.Record]func(error) error, len(records))
+	for i, r := range records {
+		wire, done := p.prepare(ctx, r)
+		wires[i], finish[wire] = wire, done
 	}
-	wait.Wait()
+	var first error
+	for _, result := range p.kafka.ProduceSync(ctx, wires...) { // Unlike Produce, it does not wait for further records.
+		first = cmp.Or(first, finish[result.Record](result.Err))
+	}
 	return first
 }
 
 // ProduceAsync queues one record, blocking while the buffer is full, and calls done once, from another goroutine and in
 // order per partition. done must not block.
 func (p *Producer) ProduceAsync(ctx context.Context, r *Record, done func(*Record, error)) {
-	if p.client.tracer.On(ctx) {
-		p.produceTraced(ctx, r, done)
-	} else {
-		p.produce(ctx, r.toKafka(), r, done)
-	}
-}
-
-func (p *Producer) produce(ctx context.Context, wire *kgo.Record, r *Record, done func(*Record, error)) {
-	p.kafka.Produce(ctx, wire, func(k *kgo.Record, err error) {
-		if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
-			err = fmt.Errorf("the topic is closed while it is being copied, or the record breaks a rule of its event store: %w", err)
-		}
-		if err != nil {
-			err = fmt.Errorf("produce to %s: %w", r.Topic, err)
-		} else {
-			r.Partition, r.Offset, r.LeaderEpoch, r.Time = k.Partition, k.Offset, k.LeaderEpoch, k.Timestamp
-		}
-		if done != nil {
+	wire, finish := p.prepare(ctx, r)
+	p.kafka.Produce(ctx, wire, func(_ *kgo.Record, err error) {
+		if err = finish(err); done != nil {
 			done(r, err)
 		}
 	})
+}
+
+// prepare returns a record as it is sent, and the function that takes the outcome and returns the caller's error.
+func (p *Producer) prepare(ctx context.Context, r *Record) (wire *kgo.Record, finish func(error) error) {
+	if p.client.tracer.On(ctx) {
+		return p.prepareTraced(ctx, r)
+	}
+	wire = r.toKafka()
+	return wire, func(err error) error { return r.setOutcome(wire, err) }
+}
+
+func (r *Record) setOutcome(wire *kgo.Record, err error) error {
+	if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
+		err = fmt.Errorf("the topic is closed while it is being copied, or the record breaks a rule of its event store: %w", err)
+	}
+	if err != nil {
+		return fmt.Errorf("produce to %s: %w", r.Topic, err)
+	}
+	r.Partition, r.Offset, r.LeaderEpoch, r.Time = wire.Partition, wire.Offset, wire.LeaderEpoch, wire.Timestamp
+	return nil
 }
 
 // Flush waits until all queued records are stored or have failed.

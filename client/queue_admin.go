@@ -168,6 +168,18 @@ func (q *Queue) Describe(ctx context.Context) (status QueueStatus, err error) {
 	return status, err
 }
 
+// probeKey marks the context of a request that expects an unknown queue. It asks each node, but does not wait.
+type probeKey struct{}
+
+// Exists reports whether a node knows the queue. Unlike Describe, it does not wait for a queue that is being created.
+func (q *Queue) Exists(ctx context.Context) (bool, error) {
+	_, err := q.Describe(context.WithValue(ctx, probeKey{}, true))
+	if IsUnknownQueue(err) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // Reset makes the queue forget its deliveries in a topic, and start again as QueueConfig.From says.
 func (q *Queue) Reset(ctx context.Context, topic, from string) error {
 	return q.call(ctx, "reset", http.MethodPost, "/reset", map[string]string{"topic": topic, "from": from}, nil)

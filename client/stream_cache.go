@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -19,6 +18,8 @@ type loadedStream struct {
 	origin string // of all responses that had the events
 	events []Event
 	bytes  int // of the responses, which is about the size of the events
+	// spare is a copy of the first events, which the last command has used and may have changed.
+	spare []Event
 }
 
 // originOf identifies the topic, the cluster's history and the stream's start. While they stay the same,
@@ -33,10 +34,9 @@ func originOf(response http.Header) string {
 
 // load returns all events of the stream, and reads only those that the cache lacks. It always asks a node,
 // so it notices an erasure, a restore, a recreated topic and a revoked permission.
-func (s *Stream) load(ctx context.Context) ([]Event, error) {
+func (s *Stream) load(ctx context.Context) (loadedStream, error) {
 	cache, path := &s.client.streams, s.path()
-	loaded := cache.get(path)
-	loaded.events = slices.Clip(loaded.events)
+	loaded := cache.take(path)
 	for cached := len(loaded.events) > 0; ; {
 		request, query := ReadRequest{Limit: 1000}, "limit=1000" // Without from, a read begins at the stream's start.
 		if n := len(loaded.events); n > 0 {
@@ -48,7 +48,7 @@ func (s *Stream) load(ctx context.Context) ([]Event, error) {
 		switch {
 		case errors.Is(err, ErrStreamNotFound):
 			cache.remove(path)
-			return nil, nil
+			return loadedStream{}, nil
 		case rejection != nil && rejection.Kind == "stream-truncated",
 			cached && errors.Is(err, ErrLostHistory),
 			err == nil && request.From > 0 && originOf(got.header) != loaded.origin:
@@ -56,25 +56,14 @@ func (s *Stream) load(ctx context.Context) ([]Event, error) {
 			loaded, cached = loadedStream{}, false
 			continue
 		case err != nil:
-			return nil, err
+			return loadedStream{}, err
 		case len(events) > 0:
-			loaded = loadedStream{path, originOf(got.header), append(loaded.events, events...), loaded.bytes + len(got.body)}
+			loaded = loadedStream{path, originOf(got.header), append(loaded.events, events...), loaded.bytes + len(got.body), loaded.spare}
 		}
 		if len(events) == 0 || got.header.Get("Link") == "" {
-			cache.put(loaded, cmp.Or(s.client.config.CacheBytes, defaultCacheBytes))
-			return loaded.events, nil
+			return loaded, nil
 		}
 	}
-}
-
-// cloneEvents returns events that the caller may change.
-func cloneEvents(events []Event) []Event {
-	events = slices.Clone(events)
-	for i := range events {
-		e := &events[i]
-		e.Data, e.Extensions, e.Typed = slices.Clone(e.Data), slices.Clone(e.Extensions), slices.Clone(e.Typed)
-	}
-	return events
 }
 
 // A streamCache keeps the streams that were loaded last.
@@ -85,13 +74,16 @@ type streamCache struct {
 	bytes  int // the sum over recent
 }
 
-func (c *streamCache) get(path string) loadedStream {
+// take returns a stream. The cache keeps its events for concurrent commands, but only the caller may use the spare
+// copy or append in place, until it puts the stream back.
+func (c *streamCache) take(path string) (loaded loadedStream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if element := c.byPath[path]; element != nil {
-		return loadedAt(element)
+		loaded = loadedAt(element)
+		element.Value = loadedStream{path: path, origin: loaded.origin, events: slices.Clip(loaded.events), bytes: loaded.bytes}
 	}
-	return loadedStream{}
+	return loaded
 }
 
 func loadedAt(element *list.Element) loadedStream {

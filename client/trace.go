@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
 
@@ -108,8 +109,8 @@ func (c *Client) appendTraced(ctx context.Context, topic string, request TopicAp
 	return at, err
 }
 
-// produceTraced sends a copy of the record, which has the context of its span unless it has another.
-func (p *Producer) produceTraced(ctx context.Context, r *Record, done func(*Record, error)) {
+// prepareTraced sends a copy of the record, which has the context of its span unless it has another.
+func (p *Producer) prepareTraced(ctx context.Context, r *Record) (*kgo.Record, func(error) error) {
 	ctx, span := p.client.startSpan(ctx, spans.Send, r.Topic, 1)
 	stamped := *r
 	if given, own := r.traceParent(), spans.TraceParent(ctx); given != "" || own == "" {
@@ -117,15 +118,14 @@ func (p *Producer) produceTraced(ctx context.Context, r *Record, done func(*Reco
 	} else {
 		stamped.Headers = append(slices.Clip(r.Headers), Header{Name: spans.Header, Value: []byte(own)})
 	}
-	p.produce(ctx, stamped.toKafka(), r, func(r *Record, err error) {
-		if err == nil {
+	wire := stamped.toKafka()
+	return wire, func(err error) error {
+		if err = r.setOutcome(wire, err); err == nil {
 			span.SetAttributes(spans.Position(r.Partition, r.Offset)...)
 		}
 		spans.End(span, err)
-		if done != nil {
-			done(r, err)
-		}
-	})
+		return err
+	}
 }
 
 // startSpan starts the span of a poll or a commit, with links to the traces of its records.
