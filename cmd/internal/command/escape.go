@@ -16,7 +16,14 @@ import (
 
 // Escape returns text as one printable line. Control characters and invalid UTF-8 become escape
 // sequences such as \n and \x1b.
-func Escape(text string) string { return string(appendEscaped(nil, []byte(text), false)) }
+func Escape(text string) string {
+	for i := range len(text) {
+		if text[i] < ' ' || text[i] > '~' {
+			return string(appendEscaped([]byte(text[:i]), []byte(text[i:]), false))
+		}
+	}
+	return text
+}
 
 // AppendEscaped is like Escape, but keeps line feeds and tabs.
 func AppendEscaped(dst, text []byte) []byte { return appendEscaped(dst, text, true) }

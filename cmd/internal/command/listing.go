@@ -159,6 +159,7 @@ func (l *Listing[T]) addYAML(items []T, isFirst bool) error {
 // Columns writes one table in several parts. Later rows are unknown, so a column widens when a cell needs it.
 type Columns struct {
 	widths []int // nil until the header is written
+	out    []byte
 }
 
 // Write writes the rows of a part, and before the first ones its header.
@@ -172,16 +173,17 @@ func (c *Columns) Write(w io.Writer, part *Table) error {
 			c.widths[i] = max(c.widths[i], utf8.RuneCountInString(Escape(cell)))
 		}
 	}
-	var out bytes.Buffer
+	c.out = c.out[:0]
 	for _, row := range rows {
 		for len(row) > 1 && row[len(row)-1] == "" {
 			row = row[:len(row)-1]
 		}
 		for i, cell := range row[:len(row)-1] {
-			fmt.Fprintf(&out, "%-*s  ", c.widths[i], Escape(cell))
+			cell = Escape(cell)
+			c.out = append(append(c.out, cell...), strings.Repeat(" ", c.widths[i]-utf8.RuneCountInString(cell)+2)...)
 		}
-		out.WriteString(Escape(row[len(row)-1]) + "\n")
+		c.out = append(append(c.out, Escape(row[len(row)-1])...), '\n')
 	}
-	_, err := w.Write(out.Bytes())
+	_, err := w.Write(c.out)
 	return err
 }

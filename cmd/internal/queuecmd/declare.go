@@ -114,16 +114,21 @@ func (c *queueDeclare) parse() (config client.QueueConfig, err error) {
 // checkExisting returns an error if the queue is not in the state that the command expects. A
 // declaration would succeed anyway, since it creates or changes a queue as needed.
 func (c *queueDeclare) checkExisting(ctx context.Context, name string, unset []string) error {
+	if !c.alter {
+		return c.call(ctx, func(ctx context.Context) error {
+			exists, err := c.cl.Queue(name).Exists(ctx)
+			if exists {
+				return command.WithHint(fmt.Errorf("queue %s already exists", name), "change it with 'stela queue alter'")
+			}
+			return err
+		})
+	}
 	status, err := c.describe(ctx, name)
-	switch missing := client.IsUnknownQueue(err); {
-	case missing && c.alter:
+	if client.IsUnknownQueue(err) {
 		return command.WithHint(fmt.Errorf("there is no queue %s", name), "create it with 'stela queue create', or see 'stela queue list'")
-	case missing:
-		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return err
-	case !c.alter:
-		return command.WithHint(fmt.Errorf("queue %s already exists", name), "change it with 'stela queue alter'")
 	}
 	for _, topic := range c.topics {
 		if c.from != "" && slices.Contains(status.Topics, topic) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -34,13 +35,27 @@ func DescribeQueues(ctx context.Context, cl *kgo.Client) (queues []TopicQueue) {
 		return nil
 	}
 	described, _ := adm.DescribeShareGroupOffsets(ctx, names...)
+	request := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		q := TopicQueue{name, described[name].Offsets, map[string]string{}}
-		configs, _ := command.GroupConfigs(ctx, cl, name)
-		for _, c := range configs {
-			q.configs[c.Key] = strings.TrimSpace(c.MaybeValue())
+		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name,
+			ConfigNames: []string{queueConfigOf[deadLettersFlag], queueConfigOf["hold-retention"]},
+		})
+	}
+	configs := map[string]map[string]string{}
+	if response, err := request.RequestWith(ctx, cl); err == nil {
+		for _, resource := range response.Resources {
+			configs[resource.ResourceName] = map[string]string{}
+			for _, c := range resource.Configs {
+				if c.Value != nil {
+					configs[resource.ResourceName][c.Name] = strings.TrimSpace(*c.Value)
+				}
+			}
 		}
-		queues = append(queues, q)
+	}
+	for _, resource := range request.Resources {
+		name := resource.ResourceName
+		queues = append(queues, TopicQueue{name, described[name].Offsets, configs[name]})
 	}
 	return queues
 }

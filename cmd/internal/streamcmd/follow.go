@@ -1,8 +1,11 @@
 package streamcmd
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"strconv"
 	"time"
 
@@ -116,7 +119,7 @@ func (c *streamFollow) followStream(ctx context.Context, stream *client.Stream, 
 		if err != nil {
 			return err
 		}
-		if err := c.printOne(printEvent(event), eventTable(event)); err != nil || c.printed == c.limit {
+		if err := c.printOne(c.Out, nil, event); err != nil || c.printed == c.limit {
 			return err
 		}
 	}
@@ -144,31 +147,39 @@ func (c *streamFollow) followTopic(ctx context.Context, cl *client.Client, topic
 	} else if position > 0 {
 		request.After = client.Cursor(strconv.FormatInt(position-1, 10))
 	}
+	out := bufio.NewWriterSize(c.Out, 64<<10)
 	for page, err := range cl.Subscribe(ctx, topic, request) {
 		if err != nil {
 			return err
 		}
 		for _, event := range page.Events {
-			t := eventTable(event.Event)
-			t.Header, t.Rows[0] = append([]string{"KEY"}, t.Header...), append([]string{event.Key}, t.Rows[0]...)
-			value := followedEvent{Key: recordcmd.TextOrBytes([]byte(event.Key)), printedEvent: printEvent(event.Event)}
-			if err := c.printOne(value, t); err != nil || c.printed == c.limit {
-				return err
+			if err := c.printOne(out, &event.Key, event.Event); err != nil || c.printed == c.limit {
+				return cmp.Or(err, out.Flush())
 			}
+		}
+		if err := out.Flush(); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// eventTable returns a table with one event.
-func eventTable(event client.Event) *command.Table {
-	t := &command.Table{Header: eventHeader()}
-	eventRow(t, event)
-	return t
-}
-
-// printOne prints an event as value or as the only row of t, with the header before the first one.
-func (c *streamFollow) printOne(value any, t *command.Table) error {
+// printOne prints an event, with the key of its stream unless that is nil.
+func (c *streamFollow) printOne(out io.Writer, key *string, event client.Event) error {
 	c.printed++
-	return command.PrintOne(c.Out, c.Output, value, func() error { return c.columns.Write(c.Out, t) })
+	var value any
+	switch {
+	case c.Output != "json" && c.Output != "yaml":
+	case key == nil:
+		value = printEvent(event)
+	default:
+		value = followedEvent{Key: recordcmd.TextOrBytes([]byte(*key)), printedEvent: printEvent(event)}
+	}
+	return command.PrintOne(out, c.Output, value, func() error {
+		t := &command.Table{Header: eventHeader()}
+		if eventRow(t, event); key != nil {
+			t.Header, t.Rows[0] = append([]string{"KEY"}, t.Header...), append([]string{*key}, t.Rows[0]...)
+		}
+		return c.columns.Write(out, t)
+	})
 }

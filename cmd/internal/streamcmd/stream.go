@@ -106,5 +106,5 @@ func eventRow(t *command.Table, event client.Event) {
 	if !event.Time.IsZero() {
 		at = event.Time.UTC().Format("2006-01-02T15:04:05.000Z")
 	}
-	t.Add(event.Version, at, event.Type, string(event.Data))
+	t.Rows = append(t.Rows, []string{strconv.FormatInt(event.Version, 10), at, event.Type, string(event.Data)})
 }
