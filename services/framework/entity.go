@@ -256,6 +256,8 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 		if call := c.outbox.call(value.name); call != nil {
 			return call.respond(d, row.State, value)
 		}
+	case *stuckTimer:
+		return value.decide(d), nil
 	case dueTimer:
 		if timer := c.outbox.timer(value.name); timer != nil {
 			return timer.fire(d, row.State, in.ID)

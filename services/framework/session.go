@@ -72,6 +72,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		env: e, topics: topics, shared: shared, routes: routes, owner: owner, queues: writer.queues,
 		slots: make(chan struct{}, maxOpenInputs), releasing: make(chan struct{}, 1), eventStores: map[string]bool{},
 	}
+	writer.owns = func(stream string) bool { return owner.term.Load().owns(stream) }
 	var horizon *timers.Horizon
 	if len(s.definition.Inputs) > 0 {
 		horizon = timers.NewHorizon(timerInputs{inputs})
@@ -79,8 +80,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	writer.holds = writer.newHolds(horizon)
 	inputs.held = writer.holds.Len
 	loop := timers.NewLoop(timers.Config{
-		Database: core.database, Names: core.timers, Horizon: horizon, Now: e.now, Fire: writer.fire,
-		Owns: func(stream string) bool { return owner.term.Load().owns(stream) },
+		Database: core.database, Names: core.timers, Horizon: horizon, Now: e.now, Owns: writer.owns, Fire: writer.fire,
 	})
 	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: loop}
 	for _, effect := range s.definition.Effects {

@@ -166,6 +166,7 @@ func (q *streamQueues) nextBatch(stream string) []task {
 type streamWriter struct {
 	*env
 	folder  *folder
+	owns    func(stream string) bool
 	replays *streamReplays // nil unless the entity is divided
 
 	queues     *streamQueues

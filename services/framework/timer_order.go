@@ -75,7 +75,7 @@ func (c *Core) TimersBefore(stream string, in Input, now time.Time) iter.Seq2[In
 }
 
 func (c *Core) orderOf(tx *state.Tx, stream string, now time.Time) timers.Order {
-	return timers.Order{Tx: tx, Names: c.timers, Stream: stream, Now: now}
+	return timers.Order{Tx: tx, Names: c.timers, Stream: stream, Now: now, HasParked: c.hasParkedInput}
 }
 
 // Turn implements timers.Task.
@@ -88,10 +88,13 @@ func (w *streamWriter) decideInTurn(ctx context.Context, stream string, tasks []
 		return
 	}
 	tasks = slices.DeleteFunc(tasks, func(t task) bool { return t.callback == nil }) // Those have only woken the stream.
+	isOwner := w.owns(stream)
 	for i := range tasks {
-		if in := &tasks[i].input; in.record != nil {
+		in := &tasks[i].input
+		if in.record != nil {
 			in.turn = in.recordTurn(w.now())
 		}
+		in.turn.IsOwner = isOwner
 	}
 	w.decideTraced(ctx, stream, tasks)
 	for held := w.holds.Take(stream); held != nil; held = w.holds.Take(stream) {
@@ -111,10 +114,12 @@ func (w *streamWriter) holdBehind(stream string, tasks []task) []task {
 	if len(w.core.timers) == 0 || w.holds.Len() == 0 && w.core.lot.Inputs() == 0 {
 		return tasks
 	}
+	tx := w.core.database.Begin()
+	defer tx.Discard()
 	remaining := make([]task, 0, len(tasks))
 	for i := range tasks {
 		switch t := &tasks[i]; {
-		case t.input.isTimer() && w.core.hasParkedInput(stream, t.input.Time):
+		case t.input.isTimer() && w.core.hasParkedInput(tx, stream, t.input.Time):
 			t.callback(Result{}, errWaitsForParked)
 		case !w.holds.Blocks(stream, t.Turn()):
 			remaining = append(remaining, *t)
@@ -141,7 +146,13 @@ func (w *streamWriter) hold(stream string, t task) {
 func (w *streamWriter) fire(t timers.Timer, done func(failed bool)) {
 	w.queues.enqueue(t.Stream, task{input: timerInput(&t), callback: func(result Result, err error) {
 		w.holds.Fired(t, result.Wrote)
-		done(errors.Is(err, errUndecidable) || errors.Is(err, errRejected))
+		failed := errors.Is(err, errUndecidable) || errors.Is(err, errRejected)
+		if !failed && !errors.Is(err, errWaitsForParked) {
+			done(false)
+			return
+		}
+		// If the note cannot be written, the timer's next turn tries again.
+		w.queues.enqueue(t.Stream, task{input: (&stuckTimer{t, err}).input(w.now()), callback: func(Result, error) { done(failed) }})
 	}})
 }
 
@@ -161,12 +172,10 @@ func (w *streamWriter) close() {
 
 // hasParkedInput reports whether an input that was written before a time waits for a stream. An input that cannot be
 // decoded names no stream, so its key stands for one.
-func (c *Core) hasParkedInput(stream string, before time.Time) bool {
+func (c *Core) hasParkedInput(tx *state.Tx, stream string, before time.Time) bool {
 	if c.lot.Inputs() == 0 {
 		return false
 	}
-	tx := c.database.Begin()
-	defer tx.Discard()
 	for _, topic := range append([]string{c.definition.Topic}, c.definition.Inputs...) {
 		for p := range tx.Parked(state.ParkedInputs, state.Stream{Topic: topic, Key: stream}) {
 			if p.Time.Before(before) {

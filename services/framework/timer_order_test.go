@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
@@ -70,9 +71,10 @@ func (d *diary) start(place int) {
 		})
 		for _, topic := range d.topics {
 			On(c, topic, "", nil, note)
+			On(c, topic, "sent", nil, note)
 		}
 		return []Component{c}
-	}}, false))
+	}}, d.instances[place].Load() != nil))
 }
 
 func (d *diary) set(stream, text string, after time.Duration) {
@@ -206,10 +208,71 @@ func TestStuckTimersBlockNothing(t *testing.T) {
 			d.write(letter("mail", 0, stream, "input"))
 			d.expect(stream, "timer command input")
 		}
+		time.Sleep(time.Minute)
+		d.expectNotes(2, `"state":"failing"`, `"handlerError":"a bug"`)
 		d.isBroken.Store(false)
 		for _, stream := range diaryStreams() {
 			d.expect(stream, "timer command input broken")
 		}
+	})
+}
+
+// expectNotes checks the number of records with notes, and that each has some parts.
+func (d *diary) expectNotes(want int, parts ...string) {
+	d.t.Helper()
+	end, err := d.log.EndOffsets(d.t.Context(), "gym")
+	d.must(err)
+	var notes []string
+	d.must(d.log.Replay(d.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+		if strings.Contains(string(r.Value), `"notes"`) {
+			notes = append(notes, string(r.Value))
+		}
+		return nil
+	}}))
+	all := strings.Join(notes, "\n")
+	if len(notes) != want || slices.ContainsFunc(parts, func(part string) bool { return strings.Count(all, part) != want }) {
+		d.t.Errorf("want %d notes with %q, got:\n%s", want, parts, all)
+	}
+}
+
+func TestTimersBehindParkedInputsBlockNothing(t *testing.T) {
+	withDiary(t, []string{"mail"}, func(d *diary) {
+		d.start(0)
+		d.start(1)
+		d.awaitStatus(0, func(s Status) bool { return s.OwnedPartitions == 1 })
+		for _, stream := range diaryStreams() {
+			d.set(stream, "timer", time.Second)
+			d.write(letter("mail", 0, stream, "broken"))
+			time.Sleep(2 * time.Second)
+			d.write(letter("mail", 0, stream, "late"))
+			d.command(0, stream, "note", diaryEntry{"command"})
+			d.expect(stream, "command")
+		}
+		d.expectNotes(2, `"state":"waiting"`)
+		d.isBroken.Store(false)
+		d.stop(1)
+		d.start(0)
+		for _, stream := range diaryStreams() {
+			d.expect(stream, "command broken timer late")
+		}
+	})
+}
+
+func TestErasureDoesNotBlockTheInputsThatATimerNeeds(t *testing.T) {
+	withDiary(t, []string{"post"}, func(d *diary) {
+		d.must(d.log.CreateTopics(d.t.Context(), client.EventStoreTopic("post", 1)))
+		d.start(0)
+		d.set("a", "timer", 10*time.Second)
+		d.stop(0)
+		time.Sleep(time.Minute)
+		for _, stream := range []string{"a", "b"} {
+			_, err := d.log.Stream("post", stream).Append(d.t.Context(), client.ExpectNone, client.Event{ID: stream, Type: "sent", Source: "/post", Data: []byte(`{"Text":"late"}`)})
+			d.must(err)
+		}
+		_, err := d.log.Stream("post", "b").Erase(d.t.Context(), client.Expected(0), 1)
+		d.must(err)
+		d.start(0)
+		d.expect("a", "timer late")
 	})
 }
 
@@ -243,6 +306,13 @@ func TestTimersGoOnWithoutAnInputTopic(t *testing.T) {
 			d.must(d.log.CreateTopics(d.t.Context(), client.Topic{Name: "disputes", Partitions: 1}))
 			d.write(&kgo.Record{Topic: "disputes", Key: []byte("a"), Value: []byte(`{"Text":"dispute"}`), Timestamp: time.Now().Add(-time.Second)})
 			d.expect("a", want+" dispute timer")
+
+			kafka := d.writer()
+			defer kafka.Close()
+			_, err := kadm.NewClient(kafka).DeleteTopic(d.t.Context(), "disputes")
+			d.must(err)
+			d.set("b", "timer", time.Second)
+			d.expect("b", "timer")
 		})
 	}
 }

@@ -18,6 +18,19 @@ func (e *Entry) dueKey(stream string) []string {
 	return append([]string{stream}, e.alarmKey(stream)[:3]...)
 }
 
+func (e *Entry) index(tx *state.Tx, stream string) {
+	if e.Due != nil && e.Number >= shortQueue {
+		dueKeys.Put(tx, e.Key, e.dueKey(stream)...)
+	}
+}
+
+func (e *Entry) isIndexed(tx *state.Tx, stream string) (found bool) {
+	if e.Due != nil && e.Number >= shortQueue {
+		_, found = dueKeys.Get(tx, e.dueKey(stream)...)
+	}
+	return found
+}
+
 // FirstDue returns the earliest of a stream's timers of one effect that is due at a time and that accept takes.
 // Its cost does not grow with the number of timers that are due later.
 func FirstDue(tx *state.Tx, effect, stream string, at time.Time, accept func(*Entry) bool) (first Entry, found bool) {
@@ -33,10 +46,9 @@ func FirstDue(tx *state.Tx, effect, stream string, at time.Time, accept func(*En
 	visited, isIndexed := 0, false
 	for e := range Queued(tx, effect, stream) {
 		// The timers that an earlier release has folded are not in the index, and come before those that are.
-		if visited++; visited > shortQueue {
-			if _, isIndexed = dueKeys.Get(tx, e.dueKey(stream)...); isIndexed {
-				break
-			}
+		visited++
+		if isIndexed = visited > shortQueue && e.isIndexed(tx, stream); isIndexed {
+			break
 		}
 		consider(e)
 	}

@@ -33,6 +33,7 @@ const (
 	Responded State = "responded" // The handler has failed on the response.
 	GivenUp   State = "given-up"  // The call waits for the handler of its failure.
 	Refused   State = "refused"   // A handler has ended the call with a refusal.
+	Waiting   State = "waiting"   // A due timer waits for a parked input. One whose handler fails is Failing.
 )
 
 // A Cause says why a call was given up.
@@ -46,7 +47,7 @@ const (
 	ResponseLost Cause = "response-lost"
 )
 
-// A Note records why a call has not ended. It replaces the call's earlier notes.
+// A Note records why a call or a due timer has not ended. It replaces its earlier notes.
 type Note struct {
 	Effect string    `json:"effect"`
 	Key    string    `json:"key"`

@@ -20,6 +20,26 @@ func describe(entries []Entry) (texts []string) {
 	return texts
 }
 
+func TestFirstDueInLongQueues(t *testing.T) {
+	const effect = "timer:t"
+	random, tx, record := rand.New(rand.NewPCG(1, 2)), state.NewScratch().Begin(), &event.StoredEvent{Stream: "s"}
+	for round := range 300 {
+		c, queued := Change{Op: Start, Effect: effect, Key: fmt.Sprint(round), Due: new(time.Unix(random.Int64N(100), 0))}, slices.Collect(Queued(tx, effect, "s"))
+		if round > 30 && random.IntN(3) > 0 {
+			c.Op, c.Key = []Op{Move, Cancel}[random.IntN(2)], queued[random.IntN(len(queued))].Key
+		}
+		if Apply(tx, record, []Change{c}); round == 30 { // An earlier release has folded the queue so far.
+			dueKeys.DeleteAll(tx, "s")
+		}
+		at, accept := time.Unix(random.Int64N(30), 0), func(e *Entry) bool { return e.Number%3 > 0 }
+		due := slices.DeleteFunc(slices.Collect(Queued(tx, effect, "s")), func(e Entry) bool { return e.Due.After(at) || !accept(&e) })
+		slices.SortStableFunc(due, func(a, b Entry) int { return a.Due.Compare(*b.Due) })
+		if got, found := FirstDue(tx, effect, "s", at, accept); found != (len(due) > 0) || found && got.Key != due[0].Key {
+			t.Fatalf("round %d: got %q, want the first of %v", round, got.Key, describe(due))
+		}
+	}
+}
+
 // A slice is the model of a queue, both in a draft and in the rows.
 func TestRandomChanges(t *testing.T) {
 	const effect = "timer:t"

@@ -73,9 +73,12 @@ func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 			})
 		case c.Op == Start || c.Op == Noted || !isPending:
 		case c.Op == Move:
+			wasIndexed := e.isIndexed(tx, record.Stream)
 			e.deleteAlarm(tx, record.Stream)
 			e.Due = c.Due
-			e.put(tx, record.Stream)
+			if e.put(tx, record.Stream); wasIndexed {
+				e.index(tx, record.Stream)
+			}
 		default:
 			remove(tx, record.Stream, &e)
 		}
@@ -91,6 +94,7 @@ func add(tx *state.Tx, stream string, e *Entry) {
 	}
 	e.Previous, e.Number = q.Last, q.Started
 	e.put(tx, stream)
+	e.index(tx, stream)
 	q.Last, q.Length, q.Started, q.HasAliases = e.Key, q.Length+1, q.Started+1, q.HasAliases || e.Alias != ""
 	queues.Put(tx, q, e.Effect, stream)
 }
@@ -120,9 +124,6 @@ func remove(tx *state.Tx, stream string, e *Entry) {
 func (e *Entry) put(tx *state.Tx, stream string) {
 	if entries.Put(tx, *e, stream, e.Key); e.Due != nil {
 		alarms.Put(tx, Alarm{e.Key, *e.Due, e.Correlation, e.TraceParent}, e.alarmKey(stream)...)
-		if e.Number >= shortQueue {
-			dueKeys.Put(tx, e.Key, e.dueKey(stream)...)
-		}
 	}
 }
 

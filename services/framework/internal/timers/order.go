@@ -17,6 +17,8 @@ type Turn struct {
 	Partition int32
 	// Deadline ends the wait of a command. It is zero for other inputs.
 	Deadline time.Time
+	// IsOwner says that this instance has the stream's parked inputs. Others rely on its notes.
+	IsOwner bool
 	// Behind is the timer that the input has to wait for, once Order has found one.
 	Behind *Timer
 
@@ -32,6 +34,8 @@ type Order struct {
 	Names  []Name
 	Stream string
 	Now    time.Time
+	// HasParked reports whether this instance has parked an input for a stream that was written before a time.
+	HasParked func(tx *state.Tx, stream string, before time.Time) bool
 
 	isQuiet bool // No timer is due by Now, so the inputs of a batch share one lookup.
 }
@@ -48,11 +52,18 @@ func (o *Order) Blocks(turn *Turn) bool {
 	for _, name := range o.Names {
 		e, found := outbox.FirstDue(o.Tx, name.Effect, o.Stream, o.Now, func(e *outbox.Entry) bool {
 			o.isQuiet = false
-			return !slices.ContainsFunc(turn.tried, func(t Timer) bool { return t.Key == e.Key && t.Due.Equal(*e.Due) })
+			return !o.isStuck(e, turn)
 		})
 		if found && !e.Due.After(turn.At) && (turn.Behind == nil || e.Due.Before(turn.Behind.Due)) {
 			turn.Behind = &Timer{name, outbox.Alarm{Key: e.Key, Due: *e.Due, Correlation: e.Correlation, TraceParent: e.TraceParent}, o.Stream}
 		}
 	}
 	return turn.Behind != nil
+}
+
+// isStuck reports whether a due timer cannot fire, and therefore blocks nothing.
+func (o *Order) isStuck(e *outbox.Entry, turn *Turn) bool {
+	note := outbox.ProgressOf(o.Tx, o.Stream, e.Key).Note
+	return note != nil && (note.State == outbox.Failing || !turn.IsOwner) || o.HasParked(o.Tx, o.Stream, *e.Due) ||
+		slices.ContainsFunc(turn.tried, func(t Timer) bool { return t.Key == e.Key && t.Due.Equal(*e.Due) })
 }
