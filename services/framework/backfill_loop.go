@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// backfillPage is the number of streams in progress. It leaves most of maxActiveStreams to other inputs.
+	// backfillPage is the number of streams in progress. It leaves most of inputs.MaxActiveStreams to other inputs.
 	backfillPage         = 128
 	backfillReportPeriod = 10 * time.Second
 	// newStreamsPeriod is the least time between two looks at the streams that folds have touched.

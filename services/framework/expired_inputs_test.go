@@ -119,7 +119,7 @@ func (l *till) runTerm(dir string, want error, assigned ...int32) string {
 		l.t.Errorf("directory %s with partitions %v: exit with %v, want %v", dir, assigned, err, want)
 	}
 	s.fail(nil)
-	s.writer.queues.close()
+	s.writer.queues.Close()
 	s.background.close()
 	s.shared.producer.Close()
 	l.must(errors.Join(s.store.close(), database.Close()))

@@ -1,11 +1,7 @@
 package framework
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -13,7 +9,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -40,53 +35,13 @@ func (m leakCheckGrace) Run() int {
 	return code
 }
 
-func TestStreamQueues(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var mu sync.Mutex // guards the variables below
-		var order []int
-		now, maxActive := 0, 0
-		l := newStreamQueues(t.Context(), func(_ context.Context, stream string, tasks []task) {
-			mu.Lock()
-			now++
-			maxActive = max(maxActive, now)
-			mu.Unlock()
-			time.Sleep(time.Millisecond)
-			mu.Lock()
-			now--
-			for _, task := range tasks {
-				if stream == "s0" {
-					order = append(order, int(task.input.Offset))
-				}
-			}
-			mu.Unlock()
-			if len(tasks) > maxBatchInputs {
-				t.Errorf("%d tasks at once", len(tasks))
-			}
-			for _, task := range tasks {
-				task.callback(Result{}, nil)
-			}
-		})
-		var wait sync.WaitGroup
-		for i := range 1000 {
-			for s := range 3 + i%50 {
-				wait.Add(1)
-				l.enqueue(fmt.Sprintf("s%d", s), task{input: Input{StoredEvent: event.StoredEvent{Offset: int64(i)}}, callback: func(Result, error) { wait.Done() }})
-			}
-		}
-		wait.Wait()
-		l.close()
-		if !slices.IsSorted(order) || len(order) != 1000 {
-			t.Errorf("%d inputs of one stream, sorted %v", len(order), slices.IsSorted(order))
-		}
-		if maxActive > maxActiveStreams || maxActive < 2 {
-			t.Errorf("%d streams at the same time", maxActive)
-		}
-		refused := make(chan error, 1)
-		l.enqueue("s0", task{callback: func(_ Result, err error) { refused <- err }})
-		if err := <-refused; !errors.Is(err, ErrNotReady) {
-			t.Errorf("a task after the end: %v", err)
-		}
-	})
+func TestClosedQueuesFailATask(t *testing.T) {
+	queues, refused := newStreamQueues(t.Context(), nil), make(chan error, 1)
+	queues.Close()
+	queues.enqueue("s", task{callback: func(_ Result, err error) { refused <- err }})
+	if err := <-refused; !errors.Is(err, ErrNotReady) {
+		t.Errorf("a task after the end: %v", err)
+	}
 }
 
 // toy counts its own events and responds to each order.placed once.

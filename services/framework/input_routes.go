@@ -3,13 +3,12 @@ package framework
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/internal/routing"
 )
 
@@ -53,23 +52,28 @@ func (in *routedInput) parkedStreams() [][]byte {
 	return streams
 }
 
-// An inputRouter gives inputs the streams on which all instances agree.
+// An inputRouter connects the routes of inputs to a session.
 type inputRouter struct {
+	*inputs.Routes
 	*env
 	topics *topicView
 	shared *sharedLog
+}
 
-	// Both fields are final once open has returned.
-	log    *routing.Log // nil without reactions or permissions
-	cohort string       // the same for all instances that are known to choose the same streams
+func newInputRouter(e *env, topics *topicView, shared *sharedLog) *inputRouter {
+	ir := &inputRouter{env: e, topics: topics, shared: shared}
+	ir.Routes = inputs.NewRoutes(ir)
+	return ir
 }
 
 func (d *Definition) hasRoutes() bool { return d.Topic != "" && len(d.reactions()) > 0 }
 
-// open runs once the state has caught up. Earlier releases could do without permissions for the
-// topic, and mostly without HTTP, so a service that has never had routes goes on without them.
-func (ir *inputRouter) open(ctx context.Context, identity string) (err error) {
+// open runs once the state has caught up.
+func (ir *inputRouter) open(ctx context.Context, identity string) error {
 	d := ir.definition
+	if !d.hasRoutes() {
+		return nil
+	}
 	config := routing.Config{
 		Client: ir.client, Logger: ir.logger.With("service", d.Name), Topic: d.routesTopic(), ServiceID: ir.topics.id(d.Topic),
 		Reactions: map[string]routing.Reaction{},
@@ -77,117 +81,38 @@ func (ir *inputRouter) open(ctx context.Context, identity string) (err error) {
 	for r, name := range ir.core.names {
 		config.Reactions[name] = routing.Reaction{Topic: r.Topic, Rule: d.rules[r.Declared()]}
 	}
-	if !d.hasRoutes() {
-		return nil
-	}
-	ir.cohort = identity // Without stored routes, no other instance is known to agree.
-	announced := ir.shared.Routes()
-	config.MustExist = announced != nil && announced.TopicID == config.ServiceID
-	defer ir.notices.stall.Store(nil)
-	for lacksHTTP := false; ; {
-		switch ir.log, err = routing.Open(ctx, config); {
-		case err == nil:
-			ir.cohort = ir.log.ID()
-			return ir.announce(ctx)
-		case ir.shared.Routes() != nil:
-		case client.IsDenied(err):
-			ir.runWithoutRoutes(err, d.routesAdvice())
-			return nil
-		case errors.Is(err, routing.ErrUnreachable) && lacksHTTP:
-			ir.runWithoutRoutes(err, "give --http the addresses of the nodes")
-			return nil
-		}
-		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
-			end, outage := ir.end(ctx)
-			lacksHTTP = outage == nil && end.Events() == 0 // The announcement goes when the checkpoints are deleted.
-		}
-		if err := ir.pause(ctx, err); err != nil {
-			return err
-		}
-	}
+	return ir.Open(ctx, config, identity)
 }
 
-func (ir *inputRouter) announce(ctx context.Context) error {
-	now := checkpoints.Routes{ID: ir.log.ID(), TopicID: ir.topics.id(ir.definition.Topic)}
-	if before := ir.shared.Routes(); before != nil && *before == now {
-		return nil
-	}
-	return ir.shared.awaitPublished(ctx, []checkpoints.Entry{{Routes: &now}})
+// These methods implement inputs.Session.
+
+func (ir *inputRouter) Announced() *checkpoints.Routes { return ir.shared.Routes() }
+func (ir *inputRouter) Resume()                        { ir.notices.stall.Store(nil) }
+func (ir *inputRouter) Warn(detail string)             { ir.notices.warning.CompareAndSwap(nil, &detail) }
+func (ir *inputRouter) Restart(reason string) error    { return restart(reason) }
+
+func (ir *inputRouter) Announce(ctx context.Context, routes checkpoints.Routes) error {
+	return ir.shared.awaitPublished(ctx, []checkpoints.Entry{{Routes: &routes}})
 }
 
-func (ir *inputRouter) runWithoutRoutes(cause error, advice string) {
-	detail := "instances cannot divide the inputs, nor change their streams: " + advice + ", and restart"
-	ir.notices.warning.CompareAndSwap(nil, &detail)
-	ir.logger.Warn("the routes of inputs are not stored", "service", ir.definition.Name, "detail", detail, "error", cause)
-}
-
-// retry repeats a request about the routes until it succeeds, or the session has to end. An instance
-// that has lost only HTTP starts over, which leaves its partitions to the others.
-func (ir *inputRouter) retry(ctx context.Context, request func() error) error {
-	err := request()
-	if err != nil {
-		defer ir.notices.stall.Store(nil)
-	}
-	for lacksHTTP := false; err != nil; err = request() {
-		again := lacksHTTP
-		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
-			_, outage := ir.end(ctx)
-			lacksHTTP = outage == nil
-		}
-		if lacksHTTP && again {
-			return restart("the nodes do not respond over HTTP")
-		}
-		if err := ir.pause(ctx, err); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// end uses the Kafka API, so it tells an outage of the cluster from one of HTTP.
-func (ir *inputRouter) end(ctx context.Context) (client.Offsets, error) {
-	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
-	defer cancel()
-	return ir.client.EndOffsets(ctx, ir.definition.routesTopic())
-}
-
-func (d *Definition) routesAdvice() string {
-	return "allow the service's user Create, Read, Write and DescribeConfigs on topic " + d.routesTopic()
-}
-
-func (ir *inputRouter) pause(ctx context.Context, err error) error {
-	switch {
-	case errors.Is(err, routing.ErrDeleted):
-		return recreated(ir.definition.routesTopic())
-	case client.IsDenied(err):
-		ir.notices.reportStall(ir.definition.routesAdvice())
-	case ctx.Err() == nil && !client.IsUnknownTopic(err): // The topic has just been created or deleted.
-		reason := fmt.Sprintf("topic %s cannot be used: %v", ir.definition.routesTopic(), err)
-		ir.notices.reportStall(reason)
-		ir.notices.stall.Store(&stall{reason, time.Now().Add(routing.RequestTimeout)}) // It must outlast the next attempt.
-	}
-	return sleep(ctx, retryBackoff)
+func (ir *inputRouter) Stall(reason string, longer time.Duration) {
+	ir.notices.reportStall(reason)
+	ir.notices.stall.Store(&stall{reason, time.Now().Add(longer)})
 }
 
 // newRouter returns a function for one goroutine, which gives inputs the streams that count.
 func (ir *inputRouter) newRouter() func(context.Context, []routedInput) error {
-	router := ir.log.Router()
-	return func(ctx context.Context, inputs []routedInput) (err error) {
+	route := ir.NewRouter()
+	return func(ctx context.Context, batch []routedInput) error {
 		var routes []*routing.Input
-		for i := range inputs {
-			if inputs[i].route.Record != nil {
-				routes = append(routes, &inputs[i].route)
+		for i := range batch {
+			if batch[i].route.Record != nil {
+				routes = append(routes, &batch[i].route)
 			}
 		}
-		switch {
-		case routes == nil:
-		case ir.log != nil:
-			err = ir.retry(ctx, func() error { return router.Route(ctx, routes) })
-		case ir.shared.Routes() != nil: // The next session opens the topic too.
-			err = restart("another instance has begun to store routes")
-		}
-		for i := range inputs {
-			if in := &inputs[i]; in.route.Failure != nil {
+		err := route(ctx, routes)
+		for i := range batch {
+			if in := &batch[i]; in.route.Failure != nil {
 				in.reason, in.route = in.route.Failure.Error(), routing.Input{}
 			} else if len(in.route.Streams) > 1 {
 				in.shareAmong(in.route.Streams)

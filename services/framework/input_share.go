@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
@@ -22,7 +23,7 @@ import (
 
 // isShared reports whether a term may leave inputs to other instances without decoding them.
 func (l *inputLoop) isShared(t *term) bool {
-	return l.definition.divided && l.routes.log != nil && len(t.owned) < int(t.partitions)
+	return l.definition.divided && l.routes.AreStored() && len(t.owned) < int(t.partitions)
 }
 
 // readShare reads a term's inputs without the partitions that it can skip, until ctx ends.
@@ -58,12 +59,11 @@ func (l *inputLoop) readShare(ctx context.Context, t *term) error {
 }
 
 // fixedRules returns the reactions whose rules give the streams of all inputs that the log had before the call.
-func (l *inputLoop) fixedRules(ctx context.Context, t *term) (rules map[string]routing.Rule, err error) {
+func (l *inputLoop) fixedRules(ctx context.Context, t *term) (map[string]routing.Rule, error) {
 	if !l.isShared(t) {
 		return nil, nil
 	}
-	err = l.routes.retry(ctx, func() error { rules, err = l.routes.log.FixedRules(ctx); return err })
-	return rules, err
+	return l.routes.FixedRules(ctx)
 }
 
 // isOthers reports whether a rule sends a record to a stream of another instance. Any doubt is left to the full decoding.
@@ -75,7 +75,7 @@ func (l *inputLoop) isOthers(t *term, r *client.Record, rules map[string]routing
 	source, _ := r.LastHeader(event.HeaderSource)
 	rule, fixed := rules[l.core.names[reaction{Topic: r.Topic, Type: string(eventType)}]]
 	trusted := l.definition.trusted[r.Topic]
-	if !fixed || isStructured(r) || string(eventType) == client.TruncatedType || trusted != nil && string(source) != event.Source(trusted.writer) {
+	if !fixed || inputs.IsStructured(r) || string(eventType) == client.TruncatedType || trusted != nil && string(source) != event.Source(trusted.writer) {
 		return false
 	}
 	if choosers[rule] == nil {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
@@ -66,7 +67,7 @@ func (l *inputLoop) releaseParked(ctx context.Context) {
 func (r *release) runQueues(ctx context.Context, own bool) {
 	tx := r.core.Database().Begin()
 	defer tx.Discard()
-	slots := make(chan struct{}, maxActiveStreams)
+	slots := make(chan struct{}, inputs.MaxActiveStreams)
 	var wait sync.WaitGroup
 	defer wait.Wait()
 	for queue := range tx.ParkedStreams(state.ParkedInputs) {

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
@@ -84,7 +85,7 @@ const withheldReason = "its value is not kept, since it may have personal data i
 // An earlier release has ignored erasures, so its copies count only if the log has lost the record.
 func (v *topicView) parkedRecord(ctx context.Context, p *state.Parked) (client.Record, error) {
 	r := p.Record()
-	if !p.Withheld && p.TopicID != "" || v.definition.sources.skips(&r) && !isStructured(&r) {
+	if !p.Withheld && p.TopicID != "" || v.definition.sources.skips(&r) && !inputs.IsStructured(&r) {
 		return r, nil
 	}
 	from, to, found := client.Offsets{}, client.Offsets{}, false

@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/members"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/internal/routing"
@@ -199,7 +200,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	}
 	data, err := read(e.Stream, r.Value)
 	if err != nil {
-		if quoted, isText := quotedText(r); isText {
+		if quoted, isText := inputs.QuotedText(r); isText {
 			data, err = read(e.Stream, quoted)
 		}
 	}

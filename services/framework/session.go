@@ -62,7 +62,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	topics := &topicView{env: e, monitor: logMonitor{lastResponse: e.now()}}
 	folder := newFolder(e, topics, tx.Folded())
 	shared := &sharedLog{env: e, Log: checkpoints.NewLog(), topics: topics, folded: folder.seen}
-	routes := &inputRouter{env: e, topics: topics, shared: shared}
+	routes := newInputRouter(e, topics, shared)
 	migration := &migration{env: e, topics: topics, shared: shared, routes: routes, skipStreamCheck: s.config.SkipStreamCheck}
 	writer := &streamWriter{env: e, folder: folder}
 	writer.queues = newStreamQueues(e.ctx, writer.decideInTurn)
@@ -116,7 +116,7 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 		s.spawn(s.maintain)
 		s.background.start(func() { s.writer.holds.Run(s.ctx) })
 		s.background.start(func() { s.losses.run(s.ctx) })
-		err = s.member.run(s.ctx, identity, s.routes.cohort)
+		err = s.member.run(s.ctx, identity, s.routes.Cohort())
 	}
 	s.fail(err)
 	s.writer.close()
@@ -164,7 +164,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.follow(ctx, atCheckpoints(end, folded), end) },
 		func() error { return s.migration.run(ctx) },
 		func() error { return s.routes.open(ctx, identity) },
-		func() error { return s.core.lot.BindStreams(s.definition.routesTopic(), s.routes.cohort) },
+		func() error { return s.core.lot.BindStreams(s.definition.routesTopic(), s.routes.Cohort()) },
 		func() error { s.shared.announceTopic(ctx); return nil },
 		func() error { return s.writer.submitInitial(ctx, first) },
 		func() error { return s.store.tend(ctx) },

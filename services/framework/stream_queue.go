@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,16 +13,10 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
-)
-
-// Limits of the stream queues.
-const (
-	maxBatchInputs   = 500 // decided on and appended together
-	maxActiveStreams = 512 // processed concurrently; the client sends their appends in shared requests
 )
 
 // A Result is the result of an input.
@@ -64,102 +57,18 @@ func (t *task) isCommand() bool {
 	return t.input.record == nil && !t.input.Outcome && !isResponse
 }
 
-// streamQueues process the inputs of one stream in order, and different streams concurrently. An idle stream uses no
-// memory.
-type streamQueues struct {
-	ctx    context.Context // of the session; work returns when it ends
-	work   func(ctx context.Context, stream string, tasks []task)
-	active chan struct{} // one slot per stream in progress
-	idle   chan struct{} // one slot per goroutine that waits for next
-	next   chan string   // passes a stream to such a goroutine
-	wait   sync.WaitGroup
-
-	mu     sync.Mutex // guards queues, closed
-	queues map[string][]task
-	closed bool
-}
+// streamQueues pass each stream its tasks in order.
+type streamQueues struct{ *inputs.Queues[task] }
 
 func newStreamQueues(ctx context.Context, work func(ctx context.Context, stream string, tasks []task)) *streamQueues {
-	return &streamQueues{
-		ctx: ctx, work: work, queues: map[string][]task{},
-		active: make(chan struct{}, maxActiveStreams), idle: make(chan struct{}, maxActiveStreams), next: make(chan string),
-	}
+	return &streamQueues{inputs.NewQueues(ctx, work)}
 }
 
-// enqueue queues a task. It may start a goroutine, which close waits for.
+// enqueue queues a task. Once the queues are closed, it fails the task with ErrNotReady.
 func (q *streamQueues) enqueue(stream string, t task) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.closed {
-		if t.callback != nil {
-			go t.callback(Result{}, ErrNotReady) // outside the lock; ends after the callback
-		}
-		return
+	if !q.Enqueue(stream, t) && t.callback != nil {
+		go t.callback(Result{}, ErrNotReady) // The caller may hold a lock. The goroutine ends after the callback.
 	}
-	queue, running := q.queues[stream]
-	q.queues[stream] = append(queue, t)
-	if running {
-		return
-	}
-	select {
-	case q.next <- stream:
-	default:
-		q.wait.Go(func() { q.runStreams(stream) })
-	}
-}
-
-// runStreams processes a stream and then waits for others, because growing the stack of a new
-// goroutine costs a fifth of a decision.
-func (q *streamQueues) runStreams(stream string) {
-	for more := true; more; <-q.idle {
-		stack.Grow()
-		q.run(stream)
-		select {
-		case q.idle <- struct{}{}:
-			stream, more = <-q.next
-		default:
-			return
-		}
-	}
-}
-
-// close rejects further tasks and waits for the queued ones.
-func (q *streamQueues) close() {
-	q.mu.Lock()
-	q.closed = true
-	close(q.next)
-	q.mu.Unlock()
-	q.wait.Wait()
-}
-
-func (q *streamQueues) run(stream string) {
-	q.active <- struct{}{}
-	defer func() { <-q.active }()
-	for {
-		tasks := q.nextBatch(stream)
-		if len(tasks) == 0 {
-			return
-		}
-		q.work(q.ctx, stream, tasks)
-	}
-}
-
-// yield lets work give up its slot until it calls resume.
-func (q *streamQueues) yield()  { <-q.active }
-func (q *streamQueues) resume() { q.active <- struct{}{} }
-
-// nextBatch removes and returns the next tasks of a stream. If there are none, it removes the stream.
-func (q *streamQueues) nextBatch(stream string) []task {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	queue := q.queues[stream]
-	if len(queue) == 0 {
-		delete(q.queues, stream)
-		return nil
-	}
-	n := min(len(queue), maxBatchInputs)
-	q.queues[stream] = queue[n:]
-	return queue[:n:n]
 }
 
 // A streamWriter decides on the tasks of each stream, and appends the resulting events.
@@ -358,19 +267,19 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	if ctx.Err() != nil { // An earlier input may have no decision, and a watermark must not pass it.
 		return nil, context.Cause(ctx)
 	}
-	inputs := make([]*Input, len(tasks))
+	batch := make([]*Input, len(tasks))
 	for i := range tasks {
-		inputs[i] = &tasks[i].input
+		batch[i] = &tasks[i].input
 	}
 	view, err := w.open(ctx, stream, false)
 	if err != nil {
 		return nil, err
 	}
 	defer view.close()
-	draft, err := view.state().decide(ctx, stream, inputs, w.now())
+	draft, err := view.state().decide(ctx, stream, batch, w.now())
 	if err == nil && draft.needsConfirmation() {
 		if err = view.catchUp(ctx); err == nil {
-			draft, err = view.state().decide(ctx, stream, inputs, w.now())
+			draft, err = view.state().decide(ctx, stream, batch, w.now())
 		}
 	}
 	var appended client.AppendResult
@@ -395,7 +304,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 			appended.FirstVersion += n
 			appended.FirstOffset += n
 		}
-		if in := inputs[i]; verdict.Refusal != "" && (!tasks[i].isCommand() || verdict.Events > 0) { // a command's caller gets the reason, but a timer that has ended has none
+		if in := batch[i]; verdict.Refusal != "" && (!tasks[i].isCommand() || verdict.Events > 0) { // a command's caller gets the reason, but a timer that has ended has none
 			if in.Time.IsZero() {
 				in.Time = w.now().UTC()
 			}

@@ -27,8 +27,8 @@ func (w *streamWriter) open(ctx context.Context, stream string, forRead bool) (s
 	if held.from != nil {
 		if held.partition = client.PartitionOf(stream, held.from.Partitions()); !held.from.Acquire(held.partition) {
 			if !forRead { // Streams that wait for the tier must not take all slots.
-				w.queues.yield()
-				defer w.queues.resume()
+				w.queues.Yield()
+				defer w.queues.Resume()
 			}
 			return w.replays.open(ctx, stream, forRead)
 		}

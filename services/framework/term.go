@@ -114,9 +114,7 @@ func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term,
 		return nil, err
 	}
 	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: checkpoints.Tracks{}, inherited: checkpoints.Tracks{}, topicIDs: map[string]string{}}
-	if o.routes.log != nil {
-		t.routesID = o.routes.log.ID()
-	}
+	t.routesID = o.routes.ID()
 	for _, topic := range slices.Concat(inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = o.topics.id(topic)
 	}

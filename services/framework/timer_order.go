@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
 )
@@ -98,7 +99,7 @@ func (w *streamWriter) decideInTurn(ctx context.Context, stream string, tasks []
 	}
 	w.decideTraced(ctx, stream, tasks)
 	for held := w.holds.Take(stream); held != nil; held = w.holds.Take(stream) {
-		for chunk := range slices.Chunk(held, maxBatchInputs) {
+		for chunk := range slices.Chunk(held, inputs.MaxBatch) {
 			batch := make([]task, len(chunk))
 			for i, t := range chunk {
 				batch[i] = *t
@@ -164,7 +165,7 @@ func (w *streamWriter) newHolds(horizon *timers.Horizon) *timers.Holds[*task] {
 
 // close ends all tasks, and rejects further ones.
 func (w *streamWriter) close() {
-	w.queues.close()
+	w.queues.Close()
 	for _, t := range w.holds.Close() {
 		t.callback(Result{}, errStopsBeforeTimer)
 	}
