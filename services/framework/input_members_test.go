@@ -93,6 +93,19 @@ func TestPlanOfARequiredMember(t *testing.T) {
 	}
 }
 
+func TestPlanNamesAMemberThatItsWriterOmits(t *testing.T) {
+	withHouse(t, func(h *house) {
+		var release auction
+		release.sells = sellingAs("sold", func(c *Entity[soldLot]) { Event(c, "tipped", func(*soldLot, tipWithTag) {}) })
+		release.after = func(c *Entity[invoice]) {
+			On(c, "lots", "tipped", nil, func(*Decider, invoice, tipWithNote) error { return nil })
+		}
+		if plan := h.plan(release); !strings.Contains(plan, "leaves out a zero Note") {
+			h.t.Errorf("the plan is %s", plan)
+		}
+	})
+}
+
 func TestSkippedEventIsNamed(t *testing.T) {
 	withHouse(t, func(h *house) {
 		h.must(h.deploy(0, auction{}, false))

@@ -114,6 +114,7 @@ func (c *comparison) compareWithWriter(component Component) {
 				c.compareForms(r, writer, name)
 			}
 		}
+		c.reportOmitted(r, writer.Events[r.Type])
 		if c.IsDeployed() && component.IsDeployed() {
 			continue
 		}
