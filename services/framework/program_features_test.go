@@ -128,7 +128,7 @@ func TestCommandResults(t *testing.T) {
 }
 
 func TestReactionSeesItsInput(t *testing.T) {
-	record := client.Record{Topic: "farm", Key: []byte("a"), Value: []byte("{}"), Time: frameworktest.Start}
+	record := client.Record{Topic: "farm", Key: []byte("a"), Value: []byte(`{"Beans":1}`), Time: frameworktest.Start}
 	for name, value := range map[string]string{
 		event.HeaderID: "crop-7", event.HeaderType: "picked", event.HeaderSource: event.Source("farm"), event.HeaderTime: "2020-02-03T04:05:06Z",
 	} {

@@ -45,7 +45,11 @@ func (b *bank) choosing(way string) *framework.Entity[wallet] {
 	case "fixed":
 		c.RouteTo("all", "in")
 	case "each":
-		framework.OnEach(c, "in", "pay", func(key string, _ moved) []string { return []string{"each-" + key, "fees"} }, b.move)
+		type mayMove struct {
+			N int `json:",omitempty"`
+		}
+		framework.OnEach(c, "in", "pay", func(key string, _ mayMove) []string { return []string{"each-" + key, "fees"} },
+			func(d *framework.Decider, s wallet, e mayMove) error { return b.move(d, s, moved(e)) })
 		return c
 	case "unstable":
 		var calls atomic.Int64
