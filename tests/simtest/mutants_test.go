@@ -45,6 +45,12 @@ var mutants = []mutant{
 		test: "./services/framework TestRandomReleasesSendEachStartedCallWithOneKeyAndRequest",
 	},
 	{
+		name: "services: a response is lost with the process whose handler has failed", file: "services/framework/internal/calls/step.go",
+		from: "s.reportRarely(report)",
+		to:   "_ = report",
+		test: "./services/framework TestResponseOutlastsItsFailingHandler",
+	},
+	{
 		name: "services: Trust forgets the inputs before it", file: "services/framework/causes.go",
 		from: "found || in.record == nil || in.Foreign {",
 		to:   "in != nil {",
