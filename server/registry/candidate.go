@@ -108,7 +108,10 @@ func (c *candidate) makePortable() (err error) {
 // clarifies reports whether the candidate should follow an equal version, because the text of that one would make some
 // clients take its records for another message. Only the latest version is replaced, so a subject never goes back.
 func (c *candidate) clarifies(v *version) bool {
-	if c.parsed == nil || c.parsed.Fingerprint().IsAmbiguous() || c.skipsMaps() || !v.fingerprint.Load().IsAmbiguous() {
+	if c.parsed == nil || c.parsed.Fingerprint().IsAmbiguous() || c.skipsMaps() {
+		return false
+	}
+	if its := v.fingerprint.Load(); its == nil || !its.IsAmbiguous() { // It is nil if the text has decided.
 		return false
 	}
 	mode, _ := c.registry.checkWritable(c.state, v.subject)

@@ -120,3 +120,12 @@ func TestNumbersInMetadata(t *testing.T) {
 		step{"GET /subjects/s/versions?limit=0", "", "[1,2,3,4]"},
 	)
 }
+
+func TestProducersGetTheRulesOfAnotherSpelling(t *testing.T) {
+	const rules = `"ruleSet":{"domainRules":[{"name":"positive","disabled":false}]}`
+	newNode(t, &memoryLog{}).run(
+		step{"POST /subjects/s/versions", with(avro("x")), `"version":1,`},
+		step{"POST /subjects/s/versions", with(" "+avro("x"), rules), `"version":2,`},
+		step{"POST /subjects/s/versions", with(avro("x")), rules},
+	)
+}

@@ -122,11 +122,19 @@ func (c *candidate) registeredAs(body *submission, versions []*version) (*versio
 		}
 		c.Type, c.References, c.Text = newest.Type, newest.References, newest.Text
 	}
-	v, err := c.among(filter(versions, func(v *version) bool {
+	versions = filter(versions, func(v *version) bool {
 		return c.fits(v) && (body.ID <= 0 || v.id == body.ID && !body.Deleted) &&
 			(body.Version <= 0 || v.number == body.Version) && (body.Version != latest || v == newest)
-	}))
-	if v != nil && body.ID <= 0 && body.Version <= 0 && c.clarifies(v) {
+	})
+	v, err := c.among(versions)
+	if v != nil { // A later version may have added rules to another spelling, and a producer must not miss them.
+		var ruled *version
+		if later := filter(versions, func(l *version) bool { return l.number > v.number && !sameJSON(l.RuleSet, v.RuleSet) }); len(later) > 0 {
+			ruled, err = c.among(later)
+		}
+		v = cmp.Or(ruled, v)
+	}
+	if v != nil && err == nil && body.ID <= 0 && body.Version <= 0 && c.clarifies(v) {
 		return nil, nil
 	}
 	return v, err
