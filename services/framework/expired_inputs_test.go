@@ -72,7 +72,7 @@ func (l *till) recreateAsCopy() (fill func()) {
 		found, err := writer.Partitions(ctx, "sales")
 		l.must(err)
 		p := found["sales"][0]
-		p.Add(&placed.Record{Offset: 5, Timestamp: time.Now().UnixMilli(), Key: []byte("k"), Value: []byte("{}")})
+		p.Add(&placed.Record{Offset: 5, Timestamp: time.Now().UnixMilli(), Key: []byte("k"), Value: []byte(`{"Price":1}`)})
 		p.TrimTo(5)
 		l.must(writer.Flush(ctx, p))
 		l.sent = 6
