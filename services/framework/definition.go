@@ -84,6 +84,8 @@ type Definition struct {
 	firstName     string                                       // from RenamedFrom
 	firstNames    firstNames
 
+	acceptedRetention []string // from ReadModel.AcceptRetention
+
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used
 	// decideWithKeys is used instead of DecideAt if there are keys.

@@ -14,7 +14,6 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/survey"
-	"github.com/stela-db/stela/services/state"
 )
 
 // A deployment checks a release once for all components of a program, before any of them creates a
@@ -48,7 +47,8 @@ func surveyed(definitions ...Definition) (components []survey.Component) {
 		components = append(components, survey.Component{
 			Name: d.Name, Release: d.describe(), CheckpointTopic: d.checkpointTopic(), FoldedTopics: d.foldedTopics(),
 			Writer: own.Writer, IsExternal: d.external != nil, Reactions: d.reactions(), Starts: d.starts, Decoder: d.surveyDecoder, Fits: d.fits,
-			Replay: func(partition survey.Partition, visitParked func(*state.Parked)) error {
+			AcceptedRetention: d.acceptedRetention,
+			Replay: func(partition survey.Partition, visitParked func(*client.Record)) error {
 				return replayPartition(d, partition, visitParked)
 			},
 		})
@@ -68,7 +68,7 @@ func (d *Definition) surveyDecoder(topic string) func(client.Record) (survey.Eve
 		if _, isLeft := decoded.Data.(unread); isLeft && r.Topic == d.Topic { // OnForeign leaves the JSON to the fold.
 			_, err = d.eventDecoders[decoded.Type](r.Value)
 		}
-		return survey.Event{Type: decoded.Type, Stream: decoded.Stream, Data: r.Value, IsReadable: err == nil}, true
+		return survey.Event{Type: decoded.Type, Stream: decoded.Stream, Data: r.Value, IsReadable: err == nil && decoded.Data != nil}, true
 	}
 }
 
@@ -110,11 +110,7 @@ func (d *deployment) check(ctx context.Context) error {
 		d.survey.Logger.Warn("the release cannot be checked yet", "error", err)
 	}
 	for i, findings := range results {
-		for _, f := range findings {
-			if f.Verdict == deploy.Rejected {
-				err = errors.Join(err, fmt.Errorf("%s: %s", d.definitions[i].Name, f))
-			}
-		}
+		err = errors.Join(err, rejections(d.definitions[i].Name, findings))
 	}
 	if err != nil {
 		return err
@@ -134,6 +130,31 @@ func (d *deployment) check(ctx context.Context) error {
 	}
 	close(d.admitted)
 	return nil
+}
+
+// rejections returns the findings that reject a component as an error, or nil.
+func rejections(component string, findings deploy.Findings) (err error) {
+	for _, f := range findings {
+		if f.Verdict == deploy.Rejected {
+			err = errors.Join(err, fmt.Errorf("%s: %s", component, f))
+		}
+	}
+	return err
+}
+
+// checkLateTopics completes the check for the projected topics that did not exist yet. It must come before the release
+// is recorded, because a recorded one is not checked again.
+func (v *topicView) checkLateTopics(ctx context.Context) error {
+	late := map[string]deploy.Retention{}
+	for topic, retention := range v.release.Retention {
+		if retention != deploy.Undecided {
+			continue
+		}
+		if err := v.retry(ctx, []string{topic}, func() (err error) { late[topic], err = survey.RetentionOf(ctx, v.client, topic); return err }); err != nil {
+			return err
+		}
+	}
+	return rejections(v.definition.Name, v.release.CheckRetention(late))
 }
 
 func (r *admission) isRecorded() bool {

@@ -5,16 +5,15 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/state"
 )
 
 // replayPartition implements survey.Component.Replay. It neither decides nor calls.
-func replayPartition(d Definition, partition survey.Partition, visitParked func(*state.Parked)) error {
-	decoder, _ := d.decoder(d.Topic)
+func replayPartition(d Definition, partition survey.Partition, visitParked func(*client.Record)) error {
+	decoder, _ := d.decoder(partition.Topic)
 	d.Partitioned = nil
-	core := &Core{definition: d, database: partition.Database, decoders: map[string]event.Decoder{d.Topic: decoder}}
+	core := &Core{definition: d, database: partition.Database, decoders: map[string]event.Decoder{partition.Topic: decoder}}
 	core.openParking()
 	if _, err := core.lot.DropUnread(partition.Dropped); err != nil {
 		return err
@@ -32,8 +31,11 @@ func replayPartition(d Definition, partition survey.Partition, visitParked func(
 	}
 	tx := core.database.Begin()
 	defer tx.Discard()
-	for p := range parking.All(tx, state.ParkedEvents) {
-		visitParked(&p)
+	for stream := range tx.ParkedStreams(state.ParkedEvents) {
+		for p := range tx.Parked(state.ParkedEvents, stream) {
+			visitParked(new(p.Record()))
+			break
+		}
 	}
 	return tx.Err()
 }

@@ -236,7 +236,7 @@ func TestPlan(t *testing.T) {
 		}
 		for want, release := range map[string]auction{
 			`type "sold" of topic lots lack Fee, which the release reads as zero`: {projects: projectingWith[saleWithFee]},
-			`the release parks stored events`:                                     {sells: selling("sold", func(int) sale { return sale{} }, func(sale) int { panic("bug") }, func(c *Entity[soldLot]) { c.SetStateVersion(2) })},
+			`so it would park their streams`:                                      {sells: selling("sold", func(int) sale { return sale{} }, func(sale) int { panic("bug") }, func(c *Entity[soldLot]) { c.SetStateVersion(2) })},
 		} {
 			if plan := h.plan(release); !strings.Contains(plan, want) || !strings.Contains(plan, fmt.Sprintf("(%d, as in stream", h.sold)) {
 				h.t.Errorf("the plan lacks %q for %d events:\n%s", want, h.sold, plan)
@@ -251,13 +251,13 @@ func TestPlan(t *testing.T) {
 			h.t.Errorf("the plan of an App is %s", plan)
 		}
 		// A lone entity with a new name is recognized only by its declarations.
-		asNew := fmt.Sprintf("up to %d past inputs in topic lots may cause calls", h.sold)
+		asNew := fmt.Sprintf(`stored events of type "sold" of topic lots may start calls (%d, `, h.sold)
 		for _, c := range []change{
 			{name: "renamed", want: `c.RenamedFrom("invoices")`},
 			{name: "unrelated", release: auction{after: func(c *Entity[invoice]) { c.UnrelatedTo("invoices") }}, want: asNew},
 			{name: "another call", release: auction{call: "mail"}, want: asNew},
 			{name: "no reaction", release: auction{bills: billing("lots")}, want: "billing: new\n  no earlier release has had this name\n  it has all event types of entity invoices"},
-			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: asNew},
+			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: "billing: new"},
 		} {
 			c.release.invoices, c.release.arrange = "billing", func(all []Component) []Component { return all[1:2] }
 			if plan := h.plan(c.release); !strings.Contains(plan, c.want) {

@@ -61,5 +61,5 @@ func (c *Entity[S]) describe() deploy.Description {
 			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
 		}
 	}
-	return deploy.Description{Events: c.events, Reads: c.reads, Retired: c.retired, Outbox: started}
+	return deploy.Description{Events: c.events, Reads: c.reads, Retired: c.retired, Outbox: started, AcceptsParked: c.acceptsParked}
 }

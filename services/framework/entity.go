@@ -49,11 +49,12 @@ type Entity[S any] struct {
 	topicRules map[string]routing.Rule
 	shape      []string // describes each declaration that the rows depend on, starting with the state
 
-	hasOwnTopic bool // SetTopic has named it
-	events      map[string]deploy.Event
-	reads       []deploy.Read
-	firstNames  firstNames
-	retired     []deploy.Item
+	hasOwnTopic   bool // SetTopic has named it
+	events        map[string]deploy.Event
+	reads         []deploy.Read
+	firstNames    firstNames
+	acceptsParked int64
+	retired       []deploy.Item
 }
 
 // An entityRow is the stored form of a stream's state.

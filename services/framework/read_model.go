@@ -25,6 +25,9 @@ type ReadModel[S any] struct {
 	reads     []deploy.Read
 	firstName string // from RenamedFrom
 
+	acceptsParked     int64
+	acceptedRetention []string
+
 	shape       []string                 // describes each declaration that the rows depend on
 	projections map[[2]string]projection // by topic and type
 	indexes     []index[S]
@@ -53,8 +56,9 @@ func (m *ReadModel[S]) SetStateVersion(version int) { m.version = version }
 func (m *ReadModel[S]) Definition() Definition {
 	return Definition{
 		Name: m.name, Folds: m.sources.topics(), Fold: m.fold, Erase: m.erase, StateVersion: m.version,
-		sources: m.sources, personal: m.personal, firstName: m.firstName, declared: deploy.Description{Reads: m.reads},
-		shape: strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0,
+		sources: m.sources, personal: m.personal, firstName: m.firstName, declared: deploy.Description{Reads: m.reads, AcceptsParked: m.acceptsParked},
+		acceptedRetention: m.acceptedRetention,
+		shape:             strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0,
 	}
 }
 

@@ -155,6 +155,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		}
 	}
 	for _, step := range []func() error{
+		func() error { return s.topics.checkLateTopics(ctx) },
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
 		func() error { return s.shared.resetAfterLoss(ctx) },

@@ -58,6 +58,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Fatal is called once when the database can no longer be written.
 	Fatal func(error)
+	// ReadOnly makes Open change no file of an existing database, and every commit fail.
+	ReadOnly bool
 }
 
 func (c Config) withDefaults() Config {
@@ -103,8 +105,10 @@ type Database struct {
 // that a crash interrupted.
 func Open(config Config) (*Database, error) {
 	config = config.withDefaults()
-	if err := finishSwitch(config.FS, config.Dir); err != nil {
-		return nil, err
+	if !config.ReadOnly {
+		if err := finishSwitch(config.FS, config.Dir); err != nil {
+			return nil, err
+		}
 	}
 	return open(config, liveName)
 }
@@ -142,6 +146,7 @@ func open(config Config, name string) (*Database, error) {
 		MemTableSize:       uint64(fitMemory(memTableBytes)),
 		MaxOpenFiles:       maxOpenFiles,
 		Lock:               lock,
+		ReadOnly:           config.ReadOnly,
 		Cleaner:            deletingCleaner{},
 		Logger:             &pebbleLogger{logger: config.Logger, path: path, fatal: config.Fatal},
 		CompactionConcurrencyRange: func() (lower, upper int) {
@@ -173,8 +178,11 @@ func open(config Config, name string) (*Database, error) {
 	d.recent.maxBytes = int(fitMemory(recentBytes))
 	d.tableOptions = options.MakeWriterOptions(0, db.TableFormat())
 	d.loadKeyFilter()
-	// The table of an interrupted Bulk would keep rows that are erased later.
-	if err := errors.Join(d.loadVersion(), config.FS.RemoveAll(config.FS.PathJoin(path, bulkName))); err != nil {
+	if err = d.loadVersion(); !config.ReadOnly {
+		// The table of an interrupted Bulk would keep rows that are erased later.
+		err = errors.Join(err, config.FS.RemoveAll(config.FS.PathJoin(path, bulkName)))
+	}
+	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil

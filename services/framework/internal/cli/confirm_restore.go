@@ -50,12 +50,12 @@ func (c *commandLine) confirmRestore(ctx context.Context) error {
 }
 
 // dialBrokers returns a client for a subcommand that needs only --brokers.
-func (c *commandLine) dialBrokers(ctx context.Context) (*client.Client, error) {
+func (c *commandLine) dialBrokers(ctx context.Context, http ...string) (*client.Client, error) {
 	security, err := c.security()
 	if err != nil {
 		return nil, err
 	}
-	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.program.Name, Security: security})
+	log, err := client.New(client.Config{Brokers: splitList(c.brokers), HTTP: http, ClientID: c.program.Name, Security: security})
 	if err != nil {
 		return nil, usageError{err}
 	}

@@ -13,13 +13,14 @@ import (
 	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/survey"
+	"github.com/stela-db/stela/services/state"
 )
 
 // plan runs the check of a start, and writes nothing to the log.
 func (c *commandLine) plan(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, logTimeout)
 	defer cancel()
-	log, err := c.dialBrokers(limited)
+	log, err := c.dialBrokers(limited, splitList(c.http)...)
 	if err != nil {
 		return err
 	}
@@ -28,7 +29,11 @@ func (c *commandLine) plan(ctx context.Context) error {
 	if err != nil {
 		return usageError{err}
 	}
-	return PrintPlan(ctx, c.Out, &survey.Survey{Log: log, Logger: logger, Components: c.program.Plan(), IsPlan: true, Sample: int(c.sample)})
+	s := &survey.Survey{Log: log, Logger: logger, Components: c.program.Plan(), Shared: c.program.Shared, IsPlan: true, Sample: int(c.sample)}
+	if c.data != "" {
+		s.Data = state.Config{FS: state.OSFS(), Dir: c.data}
+	}
+	return PrintPlan(ctx, c.Out, s)
 }
 
 // PrintPlan runs a survey and prints its findings. It fails if the release is rejected.

@@ -29,8 +29,13 @@ type Component struct {
 	Events int64
 	// IsEmpty says that an entity has never stored an event.
 	IsEmpty bool
-	// Records has the number of retained records in each topic that the release reads.
+	// Records has the number of retained records in each topic that the release reads, if it is known.
 	Records map[string]int64
+	// Retention describes each of ProjectedTopics, and AcceptedRetention has those that the release accepts with a limit.
+	Retention         map[string]Retention
+	AcceptedRetention []string
+	// IsExternal says that the rows are in a database which the instances share.
+	IsExternal bool
 	// Stored has the conditions for which the state in the instance's directory was folded.
 	Stored []Item
 	// KeptStarts are the reactions that have begun before their StartAt.
@@ -104,6 +109,8 @@ func Compare(p Program) []Findings {
 			}
 		}
 		c.compareConditions()
+		c.compareParked(p.IsPlan)
+		c.findings = append(c.findings, c.CheckRetention(c.Retention)...)
 		for _, writer := range p.Components {
 			c.compareWithWriter(writer)
 		}
@@ -123,6 +130,7 @@ func (c *comparison) comparePast() {
 	c.compareOutbox()
 	c.compareBackfills()
 	c.compareReads()
+	c.compareStarts()
 	old, now := c.latest(), c.Release
 	switch reason := now.refoldReason(old); {
 	case reason == "":
@@ -151,13 +159,9 @@ func (c *comparison) reportRefold() {
 			c.reportMissing(r.Input, r.Event)
 		}
 	}
-	if len(now.Events) == 0 {
-		return
-	}
 	for _, name := range names(now.Events) {
 		c.reportMissing(Input{now.Topic, name}, now.Events[name])
 	}
-	c.noteIf(&Probe{Fact: Parked}, "the release parks stored events, because it cannot fold them or an earlier one")
 }
 
 func (c *comparison) reportMissing(in Input, e Event) {
@@ -185,6 +189,7 @@ func Rollback(p Program) (results []Findings, found bool) {
 			back.Components[i].Release, back.Components[i].Past = c.latest(), append(slices.Clip(c.Past), c.Release)
 			back.Components[i].IsEmpty = false
 		}
+		back.Components[i].Retention = nil
 	}
 	results = Compare(back)
 	for i, component := range back.Components {
@@ -195,7 +200,8 @@ func Rollback(p Program) (results []Findings, found bool) {
 		results[i] = slices.DeleteFunc(results[i], func(f Finding) bool {
 			// The release cannot start a call or a timer that it does not declare.
 			isOfOlderRelease := f.If != nil && (f.If.Fact == Pending || f.If.Fact == Unfit) && !has(p.Components[i].Release.Outbox, f.If.Effect)
-			return f.Verdict != Rejected || isOfOlderRelease
+			// Only its own code could tell what the previous release parks.
+			return f.Verdict != Rejected || isOfOlderRelease || f.If != nil && f.If.Fact == Parked
 		})
 	}
 	return results, found

@@ -42,6 +42,8 @@ type Description struct {
 	Outbox map[string]string `json:"outbox,omitempty"`
 	// Backfills are the names of the decisions that each existing stream takes once.
 	Backfills []string `json:"backfills,omitempty"`
+	// AcceptsParked is the number of streams that the release may park when it folds the stored events.
+	AcceptsParked int64 `json:"acceptsParked,omitempty"`
 
 	// partial says that the release has recorded no description, so this one is pieced together.
 	partial bool

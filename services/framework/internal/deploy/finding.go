@@ -70,7 +70,7 @@ func (list Findings) Verdict() (worst Verdict) {
 func (list Findings) Confirmed() (confirmed Findings) {
 	for _, f := range list {
 		if (f.If == nil || f.If.Count > 0) && !slices.ContainsFunc(confirmed, func(other Finding) bool { return other.Text == f.Text }) {
-			confirmed = append(confirmed, f)
+			confirmed = append(confirmed, f.weighParked())
 		}
 	}
 	return confirmed
@@ -80,7 +80,7 @@ func (list Findings) Confirmed() (confirmed Findings) {
 type Fact int
 
 const (
-	// Parked counts the events that the release cannot fold. It has no Effect.
+	// Parked counts the streams of the probe's topic that have an event which the release cannot fold. It has no Effect.
 	Parked Fact = iota + 1
 	// Pending counts the calls or timers that handlers have started, and that have neither ended nor been cancelled.
 	Pending
@@ -107,6 +107,9 @@ type Probe struct {
 
 	Effect string
 	Fact   Fact
+	// These two are for Parked. changed has the event types that the previous release has declared otherwise, or not at all.
+	changed  []string
+	accepted int64
 
 	// These are the results. Example is a stream, and IsPartial says that some records were not read.
 	Count     int64

@@ -111,6 +111,8 @@ func (c *comparison) compareMovedOutbox(p Program) {
 	}
 }
 
+func (d Description) hasCalls() bool { return len(d.outboxBeyond(Description{}, Call)) > 0 }
+
 // allCalls has the names of the calls, including those of conditions, as its keys.
 func (d Description) allCalls() map[string]bool {
 	calls := map[string]bool{}

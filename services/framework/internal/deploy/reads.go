@@ -55,8 +55,22 @@ func (c *comparison) compareRead(was, now Read) {
 	}
 }
 
-func (c *comparison) hasRead(topic string) bool {
+func (c Component) hasRead(topic string) bool {
 	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.readsTopic(topic) })
+}
+
+// compareStarts rejects a reaction that would start the calls of a deployed entity for the whole history of a topic.
+// If only the directory knows the previous release, nothing says which topics it has read.
+func (c *comparison) compareStarts() {
+	if c.latest().partial || !c.Release.hasCalls() {
+		return
+	}
+	for _, r := range c.Release.Reads {
+		if count, isKnown := c.Records[r.Topic]; r.Start == nil && !c.hasRead(r.Topic) && (count > 0 || !isKnown) {
+			c.reject(fmt.Sprintf("the new reaction to %s would decide on the topic's past events, and may start calls for all of them", r.Input),
+				fmt.Sprintf("add c.StartAt(%q, %q, time.Now()) to skip them, or c.StartAt(%[1]q, %[2]q, time.Time{}) to decide on them", r.Topic, r.Type))
+		}
+	}
 }
 
 // reportPastEvents says what a new or changed reader makes of the stored events. No comparison can rule out that
@@ -67,6 +81,9 @@ func (c *comparison) reportPastEvents() {
 		previous = c.latest()
 	}
 	if !c.isNew() && (len(c.Past) == 0 || previous.partial) {
+		for _, r := range c.Release.Reads {
+			c.reportCalls(r.Input)
+		}
 		return
 	}
 	for _, r := range c.Release.Reads {
@@ -84,9 +101,15 @@ func (c *comparison) reportPastEvents() {
 		if c.Release.Topic != "" && (isNew || goesBack) {
 			c.noteIf(&Probe{Input: r.Input, Skipped: true}, "unless this release or a later one has c.StartAt(%q, %q, time.Time{}), that reaction skips stored inputs", r.Topic, r.Type)
 		}
-		if (goesBack || !c.hasRead(r.Topic)) && len(c.Release.allCalls()) > 0 && c.Records[r.Topic] > 0 {
-			c.note("up to %d past inputs in topic %s may cause calls", c.Records[r.Topic], r.Topic)
+		if goesBack || !c.hasRead(r.Topic) {
+			c.reportCalls(r.Input)
 		}
+	}
+}
+
+func (c *comparison) reportCalls(in Input) {
+	if c.Release.hasCalls() {
+		c.noteIf(&Probe{Input: in}, "stored events of %s may start calls", in)
 	}
 }
 

@@ -21,7 +21,9 @@ type Component struct {
 	Writer string
 	// IsExternal says that the rows are in PostgreSQL, which the survey does not read.
 	IsExternal bool
-	Reactions  []checkpoints.Reaction
+	// AcceptedRetention has the topics of ReadModel.AcceptRetention.
+	AcceptedRetention []string
+	Reactions         []checkpoints.Reaction
 	// Starts has the declared starts of the reactions. Survey.Compare stores those that count in StoredStarts.
 	Starts, StoredStarts map[checkpoints.Reaction]time.Time
 
@@ -30,8 +32,8 @@ type Component struct {
 	Decoder func(topic string) func(client.Record) (Event, bool)
 	// Fits reports whether the release can read a request or a payload of an effect in its outbox.
 	Fits func(effect string, data []byte) bool
-	// Replay folds one partition of the component's own topic, and passes each event that is parked to a function.
-	Replay func(Partition, func(*state.Parked)) error
+	// Replay folds one partition of a folded topic, and passes the first parked event of each stream to a function.
+	Replay func(Partition, func(*client.Record)) error
 }
 
 // An Event is a record as a release reads it.
@@ -43,6 +45,7 @@ type Event struct {
 
 // A Partition is the input of a replay.
 type Partition struct {
+	Topic string
 	// Database is empty, and is removed after the replay.
 	Database *state.Database
 	Dropped  []state.RecordPosition

@@ -44,7 +44,7 @@ func (n *inspection) confirm(ctx context.Context, findings deploy.Findings) (dep
 	for _, f := range findings {
 		if f.If != nil {
 			topic := f.If.Topic
-			if f.If.Fact != 0 {
+			if isAboutOutbox(f.If) {
 				topic = n.component.Release.Topic
 			}
 			byTopic[topic], decides[topic] = append(byTopic[topic], f.If), decides[topic] || f.Verdict == deploy.Rejected
@@ -103,7 +103,7 @@ func (n *inspection) probe(ctx context.Context, topic string, probes []*deploy.P
 			})
 		}
 		if len(facts) > 0 && end > 0 {
-			err = n.replay(one, read, facts)
+			err = n.replay(topic, one, read, facts)
 		} else {
 			err = read(func(*client.Record) error { return nil })
 		}

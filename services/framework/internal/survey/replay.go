@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
@@ -14,17 +15,20 @@ import (
 // maxReplayInMemory is the length of a partition from which its replay gets a database on disk.
 const maxReplayInMemory = 4096
 
-// replay counts the events of one partition that the release would park. read passes its records to a function.
-func (n *inspection) replay(partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
+// replay counts the streams of one partition that the release would park. read passes its records to a function.
+func (n *inspection) replay(topic string, partition topicRange, read func(func(*client.Record) error) error, probes []*deploy.Probe) (err error) {
 	database, remove, err := n.openScratch(partition.end.Events())
 	if err != nil {
 		return fmt.Errorf("the check needs a directory for the state of one partition: %w", err)
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	dropped := n.checkpoints.DroppedEvents(func(string) string { return partition.id })
-	return n.component.Replay(Partition{Database: database, Dropped: dropped, Read: read}, func(parked *state.Parked) {
+	decode := n.component.Decoder(topic)
+	return n.component.Replay(Partition{Topic: topic, Database: database, Dropped: dropped, Read: read}, func(first *client.Record) {
+		e, isEvent := decode(*first)
+		eventType, _ := first.LastHeader(event.HeaderType)
 		for _, p := range probes {
-			p.Add(1, string(parked.Record().Key))
+			p.AddParked(string(first.Key), string(eventType), isEvent && e.IsReadable)
 		}
 	})
 }

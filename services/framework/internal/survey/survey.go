@@ -43,7 +43,7 @@ func (s *Survey) Compare(ctx context.Context) (program deploy.Program, results [
 			return program, nil, err
 		}
 	}
-	if s.Shared && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
+	if s.Shared && s.Data.FS != nil && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
 		if program.Directories, err = s.entityDirectories(ctx); err != nil {
 			return program, nil, err
 		}
@@ -62,7 +62,7 @@ func (s *Survey) Compare(ctx context.Context) (program deploy.Program, results [
 // past reads a component's checkpoint topic, and returns the component with its earlier releases.
 func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 	s, d, shared := n.Survey, n.component, n.checkpoints
-	c = deploy.Component{Release: d.Release}
+	c = deploy.Component{Release: d.Release, IsExternal: d.IsExternal, AcceptedRetention: d.AcceptedRetention}
 	c.Release.Reads = slices.Clone(c.Release.Reads) // resolveStarts changes them.
 	for i := range s.Components {
 		if other := &s.Components[i]; other.Name != d.Name && other.Release.Topic != "" {
@@ -76,9 +76,11 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 	}
 	n.resolveStarts(&c)
 	topic, _ := shared.Length("")
-	shape := s.storedShape(d)
-	c.Stored = deploy.ParseShape(shape).Conditions()
-	if c.Past = shared.Releases(); len(c.Past) == 0 {
+	var shape string
+	if c.Past = shared.Releases(); len(c.Past) == 0 || !s.IsPlan { // A plan locks the directory only if the log says nothing.
+		shape = s.storedShape(d)
+	}
+	if c.Stored = deploy.ParseShape(shape).Conditions(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
 		if shape != "" || end.Events() > 0 || end != nil && d.Release.Topic == "" {
 			c.Past = append(c.Past, deploy.Earlier(c.Release, topic, shared.EarlierEvents(), shape))
@@ -102,8 +104,32 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
 	}
-	c.Records = s.countRecords(ctx, c.Release.Reads)
+	c.Records, c.Retention = s.countRecords(ctx, c.Release.Reads), map[string]deploy.Retention{}
+	for _, topic := range c.ProjectedTopics() {
+		if c.Retention[topic], err = RetentionOf(ctx, s.Log, topic); err != nil {
+			return c, err
+		}
+	}
 	return c, nil
+}
+
+// RetentionOf returns what is known about the retention of a topic.
+func RetentionOf(ctx context.Context, log *client.Client, topic string) (deploy.Retention, error) {
+	switch cleanup, err := log.TopicCleanup(ctx, topic); {
+	case client.IsUnknownTopic(err):
+		return deploy.Undecided, nil
+	case client.IsDenied(err):
+		if ids, _ := log.TopicIDs(ctx, topic); ids[topic] == "" { // The instance waits for the topic, or for any access to it.
+			return deploy.Undecided, nil
+		}
+		return deploy.Hidden, nil
+	case cleanup.Expires:
+		return deploy.Limited, nil
+	case cleanup.Compacted:
+		return deploy.Compacted, nil
+	default:
+		return deploy.Unlimited, err
+	}
 }
 
 // resolveStarts gives the component and its description the stored starts. A StartAt that reads the clock thus makes no new release.
@@ -181,7 +207,12 @@ type topicRange struct {
 	isEmpty    bool // the topic exists, and has never had a record
 }
 
-func (s *Survey) retained(ctx context.Context, topic string) (r topicRange, err error) {
+func (s *Survey) retained(ctx context.Context, topic string) (topicRange, error) {
+	r, err := s.readRange(ctx, topic)
+	return r, s.excuse(err)
+}
+
+func (s *Survey) readRange(ctx context.Context, topic string) (r topicRange, err error) {
 	ids, err := s.Log.TopicIDs(ctx, topic)
 	if r.id = ids[topic]; r.id != "" {
 		if r.start, err = s.Log.StartOffsets(ctx, topic); err == nil {
@@ -189,16 +220,16 @@ func (s *Survey) retained(ctx context.Context, topic string) (r topicRange, err 
 			r.isEmpty = err == nil && r.end.Events() == 0
 		}
 	}
-	return r, s.excuse(err)
+	return r, err
 }
 
-// countRecords leaves out the topics that do not respond, because commands do not wait for inputs.
+// countRecords leaves out the topics that it may not read or that do not respond, because commands do not wait for inputs.
 func (s *Survey) countRecords(ctx context.Context, reads []deploy.Read) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, optionalWait)
 	defer cancel()
 	counts := map[string]int64{}
 	for _, read := range slices.CompactFunc(slices.Clone(reads), func(a, b deploy.Read) bool { return a.Topic == b.Topic }) {
-		if r, err := s.retained(ctx, read.Topic); err == nil {
+		if r, err := s.readRange(ctx, read.Topic); err == nil {
 			counts[read.Topic] = r.end.Events() - r.start.Events()
 		} else {
 			s.Logger.Warn("past inputs cannot be counted", "topic", read.Topic, "error", err)
@@ -211,7 +242,7 @@ func (s *Survey) countRecords(ctx context.Context, reads []deploy.Read) map[stri
 // that cannot be opened.
 func (s *Survey) storedShape(d *Component) (shape string) {
 	config := s.Data
-	if s.Shared {
+	if config.ReadOnly = true; s.Shared {
 		config.Dir = filepath.Join(config.Dir, d.Release.Name)
 	}
 	if d.Release.Rows == "" || config.FS == nil || !state.Exists(config.FS, config.Dir) {
