@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -71,28 +70,18 @@ func TestBankScalesOutAndBack(t *testing.T) {
 	})
 }
 
-func TestBankIsDividedAndRolledBack(t *testing.T) {
+func TestBankIsUpgradedAndRolledBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds the previous release")
 	}
-	// The bank of 0.4 is not divided.
-	for _, release := range []string{"a22db31", testprogram.PreviousRelease} {
-		t.Run(release, func(t *testing.T) { upgradeBankAndRollBack(t, release) })
-	}
-}
-
-func upgradeBankAndRollBack(t *testing.T, release string) {
 	old := filepath.Join(t.TempDir(), "bank")
 	compile := exec.CommandContext(t.Context(), "go", "build", "-o", old, "./bank")
-	compile.Dir = filepath.Join(testprogram.Tree(t, release), "examples")
+	compile.Dir = filepath.Join(testprogram.Tree(t, testprogram.PreviousRelease), "examples")
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	b := newBank(t, 3)
 	current := b.branches[0].config.Path
-	if release != testprogram.PreviousRelease {
-		current = buildReleasedBank(t)
-	}
 	deploy := func(program string) {
 		for n, p := range slices.Backward(b.branches) {
 			if p.process != nil {
@@ -117,22 +106,6 @@ func upgradeBankAndRollBack(t *testing.T, release string) {
 		b.awaitDivided(b.branches)
 		deploy(old)
 	})
-}
-
-// buildReleasedBank builds the bank of 0.6 with the present framework. Its call and its timer follow conditions, as
-// those of all earlier banks do, so it can run beside them. The present bank could only after a change-over.
-func buildReleasedBank(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	succeed(t, os.CopyFS(dir, os.DirFS(filepath.Join(testprogram.Tree(t, "7eb40cdb"), "examples", "bank"))))
-	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
-	succeed(t, err)
-	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
-	program := filepath.Join(t.TempDir(), "bank")
-	if out, err := exec.CommandContext(t.Context(), "go", append([]string{"build", "-o", program}, files...)...).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
 }
 
 // underLoad makes changes while transfers keep arriving, and then audits the bank.

@@ -6,42 +6,32 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/web"
-	"github.com/stela-db/stela/tests/testcluster"
 )
 
-// lastWithoutOutbox is the last release that has only calls and timers from conditions.
-const lastWithoutOutbox = "7eb40cdb"
+// lastWithConditions is the last release that can derive calls and timers from conditions.
+const lastWithConditions = "f516eed6"
 
-// TestChangeOverFromConditions follows the steps of the manual, while all calls and timers of both forms stay pending.
+// TestChangeOverFromConditions follows the upgrade step: a service changes over on 0.7, while all calls and timers
+// of both forms stay pending, and then retires its conditions.
 func TestChangeOverFromConditions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
 	}
-	old := buildService(t, "billing", testprogram.Tree(t, lastWithoutOutbox), "before.go")
-	young := buildService(t, "billing", ".", "after.go")
+	tree := testprogram.Tree(t, lastWithConditions)
+	old, bridge := buildService(t, "billing", tree, "before.go", "conditions.go"), buildService(t, "billing", tree, "after.go", "conditions.go")
+	young := buildService(t, "billing", ".", "after.go", "retired.go")
 	n, charges := newNodes(t, 1), t.TempDir()
 	n.startAll(built)
 	outage := filepath.Join(charges, "outage")
 	if err := os.WriteFile(outage, nil, 0o600); err != nil {
 		t.Fatal(err)
-	}
-	expectPlan := func(step string, parts ...string) {
-		t.Helper()
-		command := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1))
-		command.Env = append(process.Environment(), "CHANGE="+step)
-		plan, _ := command.CombinedOutput() // The text has the verdict.
-		if slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(string(plan), part) }) {
-			t.Errorf("the plan of step %s lacks one of %q:\n%s", step, parts, plan)
-		}
 	}
 	first, second := n.newAuction(charges), n.newAuction(charges)
 	first.start(old, "")
@@ -49,40 +39,33 @@ func TestChangeOverFromConditions(t *testing.T) {
 	first.post("/accounts/a/bill")
 	awaitCharges(n, charges, "a1")
 
-	expectPlan("clean", "accounts: rejected", "call charge loses its condition", "timer remind loses its condition")
-	expectPlan("prepare", "accounts: refold", "a return would strand")
-	first.start(young, "prepare")
+	first.expectRejection(young, "clean", "Replace conditions", `c.RetireCall("charge")`, `c.RetireTimer("remind")`)
+	first.start(bridge, "prepare")
+	second.start(bridge, "prepare")
 	first.post("/accounts/b/bill")
-	first.post("/accounts/c/deposit")
-	second.post("/accounts/c/bill") // The old instance has passed the record of the deposit.
-	second.await("/ops/status?component=accounts", `"parked":0,`)
-	second.await("/ops/status?component=accounts", `"foreign":0,`)
-	second.start(young, "prepare")
-
-	first.start(young, "switch")
+	first.start(bridge, "switch")
 	first.post("/accounts/a/bill")
-	second.post("/accounts/d/bill")
-	first.post("/accounts/e/bill")
-	first.post("/accounts/e/bill")
-	first.start(young, "prepare")
-	first.post("/accounts/e/bill")
-	first.start(young, "switch")
-	awaitCharges(n, charges, "a1", "a2", "b1", "c0", "c1", "d1", "e1", "e3")
-	expectPlan("clean", "accounts: rejected", "call charge is gone before the change-over has ended, so pending ones would be lost (5, ", "timer remind is gone")
+	awaitCharges(n, charges, "a1", "a2", "b1")
+	n.expectPlan(young, "CHANGE=clean", first.data, "accounts: rejected", `c.RetireCall("charge")`, `c.RetireTimer("remind")`)
+	// The step lets the plan of 0.7 say when nothing is pending under the conditions.
+	n.expectPlan(bridge, "CHANGE=clean", first.data, "accounts: rejected", "pending ones would be lost (2, ")
 
-	// The state that the old release has folded now has to do all the work.
-	testcluster.Stop(t, first.process)
 	if err := os.Remove(outage); err != nil {
 		t.Fatal(err)
 	}
-	second.start(young, "switch")
-	for account, months := range map[string][2]string{"a": {"1,2", "1,2"}, "b": {"1", "1"}, "c": {"0,1", "1"}, "d": {"1", "1"}, "e": {"1,2,3", "1,2,3"}} {
-		second.await("/accounts/"+account, fmt.Sprintf(`"Paid":[%s],"Reminded":[%s]`, months[0], months[1]))
-	}
-	second.start(young, "clean")
-	second.post("/accounts/b/bill")
+	second.start(bridge, "switch")
+	second.await("/accounts/a", `"Paid":[1,2],"Reminded":[1,2]`)
+	second.await("/accounts/b", `"Paid":[1],"Reminded":[1]`)
+	n.expectPlan(bridge, "CHANGE=clean", first.data, "accounts: refold")
+
+	n.expectPlan(young, "CHANGE=retire", first.data, "accounts: refold", "the condition of call charge is retired")
+	first.start(young, "retire")
+	first.post("/accounts/b/bill")
+	second.post("/accounts/a/bill")
+	second.start(young, "clean") // The lines are needed only once.
+	second.await("/accounts/a", `"Paid":[1,2,3],"Reminded":[1,2,3]`)
 	second.await("/accounts/b", `"Paid":[1,2],"Reminded":[1,2]`)
-	awaitCharges(n, charges, "a1", "a2", "b1", "b2", "c0", "c1", "d1", "e1", "e2", "e3")
+	awaitCharges(n, charges, "a1", "a2", "a3", "b1", "b2")
 }
 
 // awaitCharges waits until the provider has had exactly one key for each of these accounts and months, and no other.

@@ -25,59 +25,96 @@ var withPendingCalls = map[string][]string{"conditions": {"7eb40cdb", "f516eed6"
 
 // TestOldPendingCalls opens the state of a service that has finished one call and one timer, and that was
 // stopped with another of each pending. Only the pending ones may run, and the call must keep its key.
+// A service with conditions is rejected until it retires them.
 func TestOldPendingCalls(t *testing.T) {
-	for form, releases := range withPendingCalls {
-		if *remake {
-			remakePendingCalls(t, form)
-			continue
-		}
-		program := buildService(t, "parcels", ".", form+".go")
-		for _, release := range releases {
+	if *remake {
+		remakePendingCalls(t)
+		return
+	}
+	program := buildService(t, "parcels", ".", "explicit.go")
+	for form, test := range map[string]func(*parcels, string){"explicit": (*parcels).finishPending, "conditions": (*parcels).retireConditions} {
+		for _, release := range withPendingCalls[form] {
 			for _, disk := range []string{"kept", "empty"} {
-				t.Run(release+"/"+form+"/"+disk, func(t *testing.T) { finishPendingCalls(t, program, pendingArchive(release, form), disk) })
+				t.Run(release+"/"+form+"/"+disk, func(t *testing.T) { test(openParcels(t, pendingArchive(release, form), disk), program) })
 			}
 		}
 	}
+	t.Run("without checkpoints", func(t *testing.T) {
+		p := openParcels(t, pendingArchive(lastWithConditions, "conditions"), "kept")
+		log, err := client.New(client.Config{Brokers: []string{p.Kafka(1)}})
+		must(t, "connect", err)
+		defer log.Close()
+		must(t, "delete the checkpoints", log.DeleteTopic(t.Context(), "parcels-checkpoints"))
+		p.retireConditions(program)
+	})
+	t.Run("through 0.7", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("needs git and the history")
+		}
+		p := openParcels(t, pendingArchive("7eb40cdb", "conditions"), "kept")
+		p.finishPending(buildService(t, "parcels", testprogram.Tree(t, lastWithConditions), "conditions.go"))
+		testcluster.Stop(t, p.process)
+		p.retireConditions(program)
+		p.await("/parcels/pending", finishedParcel)
+	})
 }
 
 func pendingArchive(release, form string) string {
 	return "testdata/" + release + "-pending-" + form + ".tar.gz"
 }
 
-func finishPendingCalls(t *testing.T, program, archive, disk string) {
+func openParcels(t *testing.T, archive, disk string) *parcels {
 	n := newNodes(t, 1)
 	unpack(t, archive, n.Dir)
 	p := n.newParcels()
 	if disk == "empty" {
 		must(t, "empty the disk", os.RemoveAll(p.data))
 	}
-	before := readLines(t, p.attempts)
-	must(t, "forget the attempts", os.Remove(p.attempts))
 	n.startAll(built)
-	p.start(program, "up")
+	return p
+}
+
+func (p *parcels) finishPending(program string) {
+	before := readLines(p.t, p.attempts)
+	must(p.t, "forget the attempts", os.Remove(p.attempts))
+	p.start(program, "CARRIER=up")
 	p.await("/parcels/pending", finishedParcel)
 	p.await("/parcels/finished", finishedParcel)
-	if got, want := slices.Compact(readLines(t, p.attempts)), before[len(before)-1:]; !slices.Equal(got, want) {
-		t.Errorf("the carrier has got %q, want %q", got, want)
+	if got, want := slices.Compact(readLines(p.t, p.attempts)), before[len(before)-1:]; !slices.Equal(got, want) {
+		p.t.Errorf("the carrier has got %q, want %q", got, want)
 	}
-	if said := p.output.String(); strings.Contains(said, "folded again") {
-		t.Errorf("the service has given up its state: %s", said)
+}
+
+// retireConditions upgrades to a program whose call and timers have the names of the conditions.
+func (p *parcels) retireConditions(program string) {
+	must(p.t, "forget the attempts", os.Remove(p.attempts))
+	remedies := []string{"Replace conditions", `c.RetireCall("book")`, `c.RetireTimer("remind")`, `c.RetireTimer("expire")`}
+	p.expectPlan(program, "RETIRE=", p.data, append(remedies, "parcels: rejected")...)
+	p.launch(program, "RETIRE=")
+	p.awaitExit(p.process, p.output, remedies...)
+
+	p.start(program, "RETIRE=yes")
+	p.announce("new", 3, time.Now())
+	p.await("/parcels/new", finishedParcel)
+	p.await("/parcels/finished", finishedParcel)
+	if got := slices.Compact(readLines(p.t, p.attempts)); len(got) != 1 || !strings.HasPrefix(got[0], "3 ") {
+		p.t.Errorf("the carrier has got %q, want only the new parcel", got)
 	}
 }
 
 // finishedParcel is in the state of a parcel whose call and timer have each run once.
 const finishedParcel = `"Booked":1,"Reminded":1,"Announced":true,"Expired":false`
 
-func remakePendingCalls(t *testing.T, form string) {
-	program, n := buildService(t, "parcels", testprogram.Tree(t, oldRelease), form+".go"), newNodes(t, 1)
+func remakePendingCalls(t *testing.T) {
+	program, n := buildService(t, "parcels", testprogram.Tree(t, oldRelease), "explicit.go"), newNodes(t, 1)
 	n.startAll(testprogram.Previous(t))
 	p := n.newParcels()
-	p.start(program, "up")
+	p.start(program, "CARRIER=up")
 	p.announce("finished", 1, time.Now())
 	p.await("/parcels/finished", finishedParcel)
 	testcluster.Stop(t, p.process)
 
-	p.start(program, "down")
+	p.start(program, "CARRIER=down")
 	p.announce("pending", 2, time.Now().Add(time.Minute))
 	n.Eventually("a failed attempt", func(context.Context) error {
 		if attempts := readLines(t, p.attempts); !strings.HasPrefix(attempts[len(attempts)-1], "2 ") {
@@ -88,7 +125,7 @@ func remakePendingCalls(t *testing.T, form string) {
 	p.await("/parcels/pending", `"Booked":0,"Reminded":0`)
 	testcluster.Stop(t, p.process)
 	n.StopAll()
-	pack(t, n.Dir, pendingArchive(oldRelease, form))
+	pack(t, n.Dir, pendingArchive(oldRelease, "explicit"))
 }
 
 // parcels is an instance of the service in testdata/parcels. Its files lie beside the node's.
@@ -106,12 +143,16 @@ func (n *nodes) newParcels() *parcels {
 	}
 }
 
-func (p *parcels) start(program, carrier string) {
-	p.t.Helper()
+func (p *parcels) launch(program, variable string) {
 	p.process, p.output = testcluster.Run(p.t, process.Config{
 		Path: program, Args: []string{"--brokers", p.Kafka(1), "--http", p.HTTP(1), "--listen", p.address, "--data", p.data},
-		Env: append(process.Environment(), "CARRIER="+carrier, "ATTEMPTS="+p.attempts),
+		Env: append(process.Environment(), variable, "ATTEMPTS="+p.attempts),
 	})
+}
+
+func (p *parcels) start(program, variable string) {
+	p.t.Helper()
+	p.launch(program, variable)
 	p.await("/readyz", "ready")
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,43 +25,16 @@ func TestServiceUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
 	}
-	upgradeService(t, oldRelease)
-}
-
-// TestServiceUpgradeSkipsARelease is TestServiceUpgrade from 0.4, which does not record its releases in the log.
-func TestServiceUpgradeSkipsARelease(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs git and the history; runs in `make soak`")
-	}
-	upgradeService(t, "a22db31")
-}
-
-func upgradeService(t *testing.T, release string) {
-	old, young := buildAuction(t, testprogram.Tree(t, release)), buildAuction(t, ".")
+	old, young := buildAuction(t, testprogram.Tree(t, oldRelease)), buildAuction(t, ".")
 	n, charges := newNodes(t, 1), t.TempDir()
 	n.startAll(built)
 	first, second := n.newAuction(charges), n.newAuction(charges)
 	first.start(old, "")
 	first.sell("vase", `{"Price":1}`)
 
-	plan, err := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1)).CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(plan), "lots: safe\ninvoices: safe\n") || !strings.HasSuffix(string(plan), "rollback: works\n") {
-		t.Errorf("the plan of the unchanged program is %s: %v", plan, err)
-	}
-	// The previous release reads what the events record about calls, so it is a safe way back from another fold.
-	command := exec.CommandContext(t.Context(), young, "plan", "-b", n.Kafka(1))
-	command.Env = append(process.Environment(), "CHANGE=version")
-	if plan, err := command.CombinedOutput(); release == oldRelease && (err != nil || !strings.Contains(string(plan), "rollback: works")) {
-		t.Errorf("the plan of another fold is %s: %v", plan, err)
-	}
-	for change, remedy := range map[string]string{"billing": "RenamedFrom", "debit": "RenameCall", "won": "RenameEvent", "cents": `json:"Price"`} {
-		first.launch(young, change)
-		n.Eventually("the rejection of "+change, func(context.Context) error {
-			if said := first.output.Tail(5); first.process.Running() || !strings.Contains(said, remedy) {
-				return fmt.Errorf("the program has said: %s", said)
-			}
-			return nil
-		})
+	n.expectPlan(young, "CHANGE=", first.data, "lots: safe\ninvoices: safe\n", "rollback: works\n")
+	for change, remedy := range map[string]string{"billing": "RenamedFrom", "won": "RenameEvent", "cents": `json:"Price"`} {
+		first.expectRejection(young, change, remedy)
 	}
 	first.start(young, "")
 	if said := first.output.Tail(100); strings.Contains(said, "folded again") {
@@ -70,6 +44,8 @@ func upgradeService(t *testing.T, release string) {
 	// The old release starts on the new records, and folds an event without its added member.
 	second.start(old, "")
 	second.sell("clock", `{"Price":2}`)
+	first.sell("lamp", `{"Price":3}`)
+	second.await("/invoices/lamp", `"Paid":1`)
 	first.start(young, "fee")
 	first.sell("chair", `{"Price":100,"Fee":50}`)
 	second.await("/lots/chair", `{"Price":100}`)
@@ -77,27 +53,34 @@ func upgradeService(t *testing.T, release string) {
 	second.await("/lots/chair", `{"Price":150}`)
 	first.start(old, "")
 	first.await("/lots/chair", `{"Price":100}`)
-	if keys, err := os.ReadDir(charges); len(keys) != 3 {
-		t.Errorf("three sales were charged under %d keys: %v", len(keys), err)
+	if keys, err := os.ReadDir(charges); len(keys) != 4 {
+		t.Errorf("four sales were charged under %d keys: %v", len(keys), err)
 	}
-	if release != oldRelease {
-		return
-	}
+}
 
-	// A call for past events has a start record in its stream, which the old release must skip.
-	second.start(young, "tip")
-	first.start(young, "tip")
-	first.await("/invoices/vase", `"Paid":2`)
-	if stream, err := testcluster.Get(t.Context(), client.Security{}, n.HTTP(1)+"/v1/topics/invoices/streams/vase"); strings.Count(string(stream), "stela.call.started") != 1 {
-		t.Errorf("the stream is %s: %v", stream, err)
+// TestServiceUpgradeSkipsARelease opens the state of 0.4, which records its conditions only in its directory.
+func TestServiceUpgradeSkipsARelease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git and the history; runs in `make soak`")
 	}
-	first.start(old, "")
-	first.await("/invoices/vase", `"Paid":2`)
+	old, young := buildService(t, "auction", testprogram.Tree(t, "a22db31"), "conditions.go"), buildAuction(t, ".")
+	n, charges := newNodes(t, 1), t.TempDir()
+	n.startAll(built)
+	a := n.newAuction(charges)
+	a.start(old, "")
+	a.sell("vase", `{"Price":1}`)
+	a.expectRejection(young, "", `c.RetireCall("charge")`)
+	a.start(young, "retire")
+	a.sell("clock", `{"Price":2}`)
+	a.await("/invoices/vase", `{"Due":1,"Paid":1}`)
+	if keys, err := os.ReadDir(charges); len(keys) != 2 {
+		t.Errorf("two sales were charged under %d keys: %v", len(keys), err)
+	}
 }
 
 func buildAuction(t *testing.T, tree string) string {
 	t.Helper()
-	return buildService(t, "auction", tree)
+	return buildService(t, "auction", tree, "explicit.go")
 }
 
 // buildService compiles a program of testdata with the framework in a source tree. files are those besides main.go.
@@ -145,6 +128,37 @@ func (a *auction) start(program, change string) {
 	a.t.Helper()
 	a.launch(program, change)
 	a.await("/readyz", "ready")
+}
+
+func (a *auction) expectRejection(program, change string, parts ...string) {
+	a.t.Helper()
+	a.launch(program, change)
+	a.awaitExit(a.process, a.output, parts...)
+}
+
+// awaitExit waits until a program has exited, and has said all parts.
+func (n *nodes) awaitExit(p *process.Process, output *testcluster.Output, parts ...string) {
+	n.t.Helper()
+	n.Eventually(fmt.Sprint("an exit with ", parts), func(context.Context) error {
+		if said := output.Tail(5); p.Running() || !containsAll(said, parts) {
+			return fmt.Errorf("the program has said: %s", said)
+		}
+		return nil
+	})
+}
+
+func containsAll(text string, parts []string) bool {
+	return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
+}
+
+// expectPlan runs the plan of a program, with a variable in its environment.
+func (n *nodes) expectPlan(program, variable, data string, parts ...string) {
+	n.t.Helper()
+	command := exec.CommandContext(n.t.Context(), program, "plan", "--brokers", n.Kafka(1), "--http", n.HTTP(1), "--data", data)
+	command.Env = append(process.Environment(), variable)
+	if plan, _ := command.CombinedOutput(); !containsAll(string(plan), parts) { // The text has the verdict.
+		n.t.Errorf("the plan with %s lacks one of %q:\n%s", variable, parts, plan)
+	}
 }
 
 func (a *auction) await(path, want string) {

@@ -1,4 +1,5 @@
-// Auction is a service that both releases compile. The variable CHANGE selects a refactoring.
+// Auction is a service that is built from this file and either conditions.go or explicit.go.
+// The variable CHANGE selects a refactoring.
 package main
 
 import (
@@ -26,6 +27,7 @@ func name(first, changed string) string {
 
 func newLots[E any](price func(E) int) framework.Component {
 	c := framework.NewEntity[sale]("lots")
+	c.SetStateVersion(1) // The state is to outlast the build.
 	framework.Event(c, name("sold", "won"), func(s *sale, e E) { s.Price = price(e) })
 	framework.Command(c, "sell", func(d *framework.Decider, _ sale, e E) error { return d.Append(e) })
 	return c
@@ -46,15 +48,6 @@ func main() {
 	c := framework.NewEntity[invoice](name("invoices", "billing"))
 	framework.Event(c, "issued", func(s *invoice, e sale) { s.Due = e.Price })
 	framework.Event(c, "paid", func(s *invoice, _ paid) { s.Paid++ })
-	framework.On(c, "lots", "sold", nil, func(d *framework.Decider, _ invoice, e sale) error { return d.Append(e) })
-	framework.Call(c, name("charge", "debit"), func(s invoice) (int, bool) { return s.Due, true }, charge,
-		func(d *framework.Decider, _ invoice, e paid) error { return d.Append(e) })
-	if os.Getenv("CHANGE") == "tip" {
-		framework.Call(c, "tip", func(s invoice) (int, bool) { return 1, s.Paid > 0 }, charge,
-			func(d *framework.Decider, _ invoice, e paid) error { return d.Append(e) })
-	}
-	if os.Getenv("CHANGE") == "version" {
-		c.SetStateVersion(2)
-	}
+	declare(c)
 	framework.MainAll("auction", lots, c)
 }

@@ -14,7 +14,7 @@ type billed struct {
 	Started bool // the handler has started the charge and the reminder, so the conditions must not
 }
 
-// declare makes the release that the variable CHANGE names: "prepare", "switch" or "clean".
+// declare makes the release that the variable CHANGE names: "prepare", "switch", "clean" or "retire".
 func declare(c *framework.Entity[account]) {
 	step := os.Getenv("CHANGE")
 	framework.Event(c, "billed", func(s *account, e billed) {
@@ -31,11 +31,6 @@ func declare(c *framework.Entity[account]) {
 			dun.Start(d, e.At, e.Month)
 		}
 		return d.Append(e)
-	})
-	// A deposit has no condition, so it can start while instances of the previous release still run.
-	framework.Command(c, "deposit", func(d *framework.Decider, _ account, _ struct{}) error {
-		collect.Start(d, charge{Account: d.Stream()})
-		return nil
 	})
 	if step != "clean" {
 		declareConditions(c)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"time"
 
 	"github.com/stela-db/stela/services/framework"
@@ -16,4 +17,9 @@ func declare(c *framework.Entity[parcel]) {
 		expire.Start(d, d.Now().Add(100*365*24*time.Hour), expired{})
 		return d.Append(e)
 	})
+	if os.Getenv("RETIRE") != "" {
+		c.RetireCall("book")
+		c.RetireTimer("remind")
+		c.RetireTimer("expire")
+	}
 }
