@@ -107,7 +107,7 @@ func TestTypedServiceAfterAnOutage(t *testing.T) {
 	log, err := client.New(cluster.ClientConfig())
 	must(err)
 	t.Cleanup(func() { log.Close() })
-	must(log.CreateTopics(ctx, client.Topic{Name: "transfers", Partitions: 1}))
+	must(log.CreateTopics(ctx, client.Topic{Name: "transfers", Partitions: 1, Configs: keepsAll}))
 	var offset atomic.Int64 // of the services' clock; the log rejects events from the future
 	offset.Store(int64(-2 * time.Hour))
 	now := func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
@@ -136,7 +136,7 @@ func TestTypedServiceAfterAnOutage(t *testing.T) {
 	defer bank.Close()
 	for _, key := range []string{"paid", "aborted"} {
 		must(bank.BeginTransaction())
-		must(bank.ProduceSync(ctx, kgo.KeyStringRecord(key, "{}")).FirstErr())
+		must(bank.ProduceSync(ctx, &kgo.Record{Key: []byte(key), Value: []byte("{}"), Timestamp: now()}).FirstErr())
 		must(bank.EndTransaction(ctx, key == "paid"))
 	}
 	offset.Store(0)

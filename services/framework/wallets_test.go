@@ -25,6 +25,9 @@ type (
 
 const unlucky = 13
 
+// keepsAll are the configs of an ordinary topic that a read model may project.
+var keepsAll = map[string]string{"retention.ms": "-1"}
+
 // A bank is a fleet of wallets, which are written without any defensive check.
 type bank struct {
 	*fleet
@@ -39,7 +42,7 @@ func withBank(t *testing.T, test func(b *bank)) {
 		kafka, err := kgo.NewClient(kgo.SeedBrokers("n:9092"), kgo.Dialer(f.dial("test", new(atomic.Bool))), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		succeed(t, err)
 		defer kafka.Close()
-		succeed(t, f.log.CreateTopics(t.Context(), client.Topic{Name: "in", Partitions: 1}))
+		succeed(t, f.log.CreateTopics(t.Context(), client.Topic{Name: "in", Partitions: 1, Configs: keepsAll}))
 		test(&bank{fleet: f, kafka: kafka, admin: kadm.NewClient(kafka)})
 	})
 }
