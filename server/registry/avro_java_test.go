@@ -129,7 +129,7 @@ func (g *avroGenerator) record(depth int) (kind, value string) {
 		kind, value := g.anyType(depth-1, true)
 		field := []string{`"name":"` + g.rarely(fmt.Sprint("f", i), "order-id", "", "f0", "a.b") + `"`, `"type":` + g.rarely(kind, `{"type":`+kind+"}")}
 		if value != "" && g.IntN(2) == 0 {
-			field = append(field, `"default":`+g.rarely(value, "null", `"x"`, "1.5", "[]", "3000000000"))
+			field = append(field, `"default":`+g.rarely(value, "null", `"x"`, "1.5", "1.0", "[]", "3000000000"))
 		}
 		if g.IntN(5) == 0 {
 			field = append(field, `"order":"`+g.rarely(g.pick("ascending", "DESCENDING", "ignore"), "up")+`"`)

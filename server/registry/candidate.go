@@ -133,10 +133,18 @@ func (c *candidate) alike() []*version {
 }
 
 // checkFlaw rejects a parsed candidate that some clients could not use, unless the registry holds it already.
-func (c *candidate) checkFlaw() error {
+// Confluent's registry accepts most flaws in Protobuf and JSON, so a subject that has brought one along may keep it.
+func (c *candidate) checkFlaw(previous *version) error {
 	flaw := c.parsed.Flaw()
 	if flaw == nil {
 		return nil
+	}
+	if previous != nil && previous.Type == c.Type && c.format() != formatAvro {
+		if old, err := c.registry.parse(c.request, c.state, &previous.content); err != nil && !isSchemaFault(err) {
+			return err
+		} else if err == nil && old.Flaw() != nil {
+			return nil
+		}
 	}
 	if held, err := c.among(c.alike()); held != nil || err != nil {
 		return err

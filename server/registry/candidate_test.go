@@ -129,3 +129,16 @@ func TestProducersGetTheRulesOfAnotherSpelling(t *testing.T) {
 		step{"POST /subjects/s/versions", with(avro("x")), rules},
 	)
 }
+
+func TestCopiedProtobufEvolvesWithItsFlaw(t *testing.T) {
+	for _, flaw := range []string{"enum A { X = 0; } enum B { X = 0; }", "option nonsense = 1;", "enum A { X = 1; }"} {
+		text := func(field string) string { return `syntax = "proto3"; ` + flaw + " message M { " + field + " }" }
+		log := &memoryLog{}
+		log.write(stored("s", 1, 1, text("int32 a = 1;"), protobuf))
+		newNode(t, log).run(
+			step{"POST /subjects/s/versions", with(text("string a = 1;"), protobuf), code(codeIncompatible)},
+			step{"POST /subjects/s/versions", with(text("int64 a = 1;"), protobuf), `"version":2,`},
+			step{"POST /subjects/t/versions", with(text(""), protobuf), code(codeInvalidSchema)},
+		)
+	}
+}

@@ -91,7 +91,7 @@ func (r *Registry) testCompatibility(q *Request) (any, error) {
 	if err := c.parse(); err != nil {
 		return nil, err
 	}
-	if err := c.checkFlaw(); err != nil {
+	if err := c.checkFlaw(last(earlier)); err != nil {
 		return nil, err
 	}
 	reasons, err := c.incompatibilities(s.level(q.subject()), earlier)

@@ -184,11 +184,11 @@ func (r *Registry) newVersion(q *Request, c *candidate, body *submission) (*vers
 
 // evolved returns the schema for a subject's next version, and the records that its id needs.
 func (r *Registry) evolved(c *candidate, next *version, isNumbered bool) (*schema, []Record, error) {
-	if err := c.checkFlaw(); err != nil {
-		return nil, nil, err
-	}
 	s, level := c.state, c.state.level(next.subject)
 	earlier := live(s.versions(next.subject))
+	if err := c.checkFlaw(last(earlier)); err != nil {
+		return nil, nil, err
+	}
 	reasons, err := c.incompatibilities(level, earlier)
 	if err != nil {
 		return nil, nil, err

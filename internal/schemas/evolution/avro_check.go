@@ -16,11 +16,13 @@ import (
 type avroCheck struct {
 	*check
 	seen map[[2]*avro.SchemaField]bool // pairs of records, by their first fields, which all uses of a record share
+	// asParser makes fits judge a default as Java's parser does, and not as a reader that needs it.
+	asParser bool
 }
 
 func (m avroModel) checkReads(c *check, writer model) {
 	if w, ok := writer.(avroModel); ok {
-		a := avroCheck{c, map[[2]*avro.SchemaField]bool{}}
+		a := avroCheck{check: c, seen: map[[2]*avro.SchemaField]bool{}}
 		a.compare(m.root, w.root)
 	}
 }
@@ -214,13 +216,16 @@ func (a *avroCheck) fits(value any, node *avro.SchemaNode) bool {
 		return value == true || value == false
 	case "int", "long":
 		f, err := number.Float64()
+		if a.asParser {
+			_, err = number.Int64()
+		}
 		return err == nil && (node.Type == "long" || f == float64(int32(f)))
 	case "float", "double":
 		return isNumber
 	case "string", "bytes", "fixed":
 		return isText
 	case "enum":
-		return isText && slices.Contains(node.Symbols, text)
+		return isText && (a.asParser || slices.Contains(node.Symbols, text))
 	case "union":
 		return slices.ContainsFunc(node.Branches, func(branch avro.SchemaNode) bool { return a.fits(value, &branch) })
 	case "array":

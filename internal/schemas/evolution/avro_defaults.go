@@ -8,7 +8,7 @@ import (
 
 // checkDefaults returns an error if a field in one of some records has a default that is not a value of its type.
 func checkDefaults(root *avro.SchemaNode, records map[string]bool) error {
-	a, seen := avroCheck{check: &check{}}, map[string]bool{}
+	a, seen := avroCheck{check: &check{}, asParser: true}, map[string]bool{}
 	for pending := []*avro.SchemaNode{root}; len(pending) > 0; pending = pending[1:] {
 		node := pending[0]
 		if node == nil || seen[node.Name] {

@@ -109,6 +109,7 @@ func TestInvalidAvro(t *testing.T) {
 		`{"type":"record","fields":[]}`:         "has no name",
 		record("my-shop.A"):                     `is named "my-shop"`,
 		record("A", field("order-id", `"int"`)): `is named "order-id"`,
+		order(`"long","default":1.0`):           "Order.a: the default is not",
 		enum(`["a b"]`):                         `is named "a b"`,
 		order(`"string","default":null`):        "Order.a: the default is not",
 		order(`{"type":["null","int"]}`):        "without the object",

@@ -73,9 +73,10 @@ var jsonTypes = []any{"object", "array", "string", "integer", "number", "boolean
 // A mender removes from one source what the metaschemas forbid, because other registries hold such schemas. Most slips
 // change nothing for a validator, such as a repeated name in required. The others are flaws, which bar only a new schema.
 type mender struct {
-	targets map[string]bool // the last parts of the pointers in the source's references
-	ids     map[string]bool
-	flaw    error
+	targets  map[string]bool // the last parts of the pointers in the source's references
+	ids      map[string]bool
+	isDraft4 bool // That draft has no boolean schemas.
+	flaw     error
 }
 
 var pointerEnd = regexp.MustCompile(`"\$ref":"[^"]*[/#]([^"/#]*)"`)
@@ -83,26 +84,36 @@ var pointerEnd = regexp.MustCompile(`"\$ref":"[^"]*[/#]([^"/#]*)"`)
 // mendSource returns a valid form of a source's tree, and its first flaw. The text is the tree's, without white space.
 func mendSource(tree any, text []byte) (_ any, flaw error) {
 	m := mender{targets: map[string]bool{}, ids: map[string]bool{}}
+	root, _ := tree.(map[string]any)
+	m.isDraft4 = strings.Contains(fmt.Sprint(root["$schema"]), "draft-04")
 	for _, match := range pointerEnd.FindAllSubmatch(text, -1) {
 		m.targets[string(match[1])] = true
 	}
-	return m.mend(tree, "", true), m.flaw
+	tree = m.mend(tree, "", true)
+	return tree, m.flaw
 }
 
 // mend returns a valid schema. A flaw counts only if the schema is used.
 func (m *mender) mend(tree any, path string, isUsed bool) any {
 	object, isObject := tree.(map[string]any)
 	if !isObject {
-		if _, isFlag := tree.(bool); isFlag {
+		allows, isFlag := tree.(bool)
+		m.note(isUsed && !isFlag, path, "a schema must be an object or a boolean")
+		switch {
+		case isFlag && (!m.isDraft4 || strings.HasSuffix(path, "/additionalProperties") || strings.HasSuffix(path, "/additionalItems")):
 			return tree
+		case isFlag && !allows:
+			return map[string]any{"not": map[string]any{}}
 		}
-		m.note(isUsed, path, "a schema must be an object or a boolean")
 		return map[string]any{}
 	}
 	types := m.mendTypes(object, path, isUsed)
 	for _, name := range slices.Sorted(maps.Keys(object)) {
 		k, isKnown := keywords[name]
 		if !isKnown {
+			if name != "const" && name != "default" {
+				m.mendTargets(object, name, path)
+			}
 			continue
 		}
 		applies := k.restricts == anyType || k.restricts != noType && (types == nil || slices.Contains(types, any(k.restricts)) ||
@@ -115,6 +126,11 @@ func (m *mender) mend(tree any, path string, isUsed bool) any {
 			delete(object, name)
 		}
 	}
+	for flag, bound := range map[string]string{"exclusiveMinimum": "minimum", "exclusiveMaximum": "maximum"} {
+		if aFlag.fits(object[flag]) && object[bound] == nil {
+			delete(object, flag)
+		}
+	}
 	for _, name := range []string{"enum", "anyOf", "oneOf"} {
 		if list, ok := object[name].([]any); ok && len(list) == 0 {
 			delete(object, name)
@@ -122,6 +138,18 @@ func (m *mender) mend(tree any, path string, isUsed bool) any {
 		}
 	}
 	return object
+}
+
+// mendTargets mends the schemas in a member that is no keyword, such as OpenAPI's components, to which a $ref points.
+func (m *mender) mendTargets(parent map[string]any, name, path string) {
+	member, isObject := parent[name].(map[string]any)
+	if isObject && m.targets[name] {
+		m.mend(member, path+"/"+name, false)
+		return
+	}
+	for _, key := range slices.Sorted(maps.Keys(member)) {
+		m.mendTargets(member, key, path+"/"+name)
+	}
 }
 
 func (m *mender) note(counts bool, path, problem string) {
@@ -177,6 +205,10 @@ func (m *mender) mendValue(name string, value any, path string, isUsed bool) any
 				return nil
 			}
 			m.ids[name+value] = true
+		}
+	case bool:
+		if k.shape == aSchema || k.shape == aSchemaOrList {
+			return m.mend(value, path, isUsed)
 		}
 	case json.Number:
 		if isNegative := value[0] == '-'; k.shape == aSize && isNegative || name == "multipleOf" && (isNegative || value == "0") {

@@ -129,6 +129,7 @@ func TestSlipsDoNotKeepASchemaFromEvolving(t *testing.T) {
 		`{"type":"string","examples":"A-1"}`, `{"required":["a","a"]}`, `{"enum":["S","M","M"]}`, `{"enum":[]}`, `{"type":["null","null"]}`,
 		`{"type":"string","required":true}`, `{"required":[]}`, `{"allOf":[]}`, `{"description":null,"deprecated":"yes"}`, `{"minLength":-1}`,
 		`{"definitions":{"unused":{"type":"text"}}}`, `{"$ref":"#/$defs/d"}`, `{"items":{"$id":"#/x"},"not":{"$id":"#/x"}}`, `{"dependencies":{"a":["b","b"]}}`,
+		`{"items":true}`, `{"exclusiveMinimum":true}`, `{"$ref":"#/properties/s/components/a","components":{"a":{"required":["a","a"]}}}`,
 	} {
 		for _, draft := range []string{"draft-04", "draft-07", "draft/2020-12"} {
 			text := func(more string) string {
@@ -150,7 +151,7 @@ func TestInvalidJSONSchemas(t *testing.T) {
 		`{"$ref":"#/definitions/missing"}`: "/definitions/missing",
 		`{"$ref":"p.json"}`:                `no reference is named "p.json"`,
 		`{"required":7}`:                   "at '/required'",
-		`{"definitions":{"a":{"minimum":"1"}},"$ref":"#/definitions/a"}`:                                   "at '/definitions/a/minimum'",
-		`p =>{"$schema":"http://json-schema.org/draft-07/schema#","exclusiveMinimum":true}---{"$ref":"p"}`: "p at '/exclusiveMinimum'",
+		`{"definitions":{"a":{"minimum":"1"}},"$ref":"#/definitions/a"}`:                                               "at '/definitions/a/minimum'",
+		`p =>{"$schema":"http://json-schema.org/draft-07/schema#","minimum":1,"exclusiveMinimum":true}---{"$ref":"p"}`: "p at '/exclusiveMinimum'",
 	})
 }

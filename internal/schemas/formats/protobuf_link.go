@@ -89,6 +89,9 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	} else if found.hasFeatures {
 		found.flaw = errors.New("the option features needs an edition; replace the line with the syntax")
 	}
+	if l.detail != forDecoding {
+		found.separateEnums(declared.GetEnumType(), declared.GetMessageType())
+	}
 	// Kafka Connect uses Confluent's options without importing them.
 	if l.dropOptions(declared.ProtoReflect()) && path != confluentMeta && !slices.Contains(declared.GetDependency(), confluentMeta) {
 		declared.Dependency = append(declared.Dependency, confluentMeta)
@@ -106,7 +109,10 @@ func (l *protobufLinker) link(path string) (linker.File, error) {
 	if err != nil {
 		return nil, cmp.Or(found.flaw, err)
 	}
-	if _, err := options.InterpretOptions(file, handler); err != nil {
+	if l.detail == withKnownOptions { // Confluent's registry does not check options.
+		handler = reporter.NewHandler(reporter.NewReporter(found.note, nil))
+	}
+	if _, err := options.InterpretOptions(file, handler); err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
 		return nil, err
 	}
 	file.RemoveAST()
@@ -131,6 +137,24 @@ func (f *findings) note(err reporter.ErrorWithPos) error {
 		f.flaw = err
 	}
 	return nil
+}
+
+// separateEnums renames a value that an earlier enum of its scope has too. Java allows that, but the linker does not.
+func (f *findings) separateEnums(enums []*descriptorpb.EnumDescriptorProto, messages []*descriptorpb.DescriptorProto) {
+	owners := map[string]*descriptorpb.EnumDescriptorProto{}
+	for _, enum := range enums {
+		for _, value := range enum.GetValue() {
+			if owner := owners[value.GetName()]; owner == nil {
+				owners[value.GetName()] = enum
+			} else if owner != enum {
+				f.flaw = cmp.Or(f.flaw, fmt.Errorf("the enums %s and %s share a scope and the value %s; rename it in one", owner.GetName(), enum.GetName(), value.GetName()))
+				value.Name = new(enum.GetName() + "_" + value.GetName())
+			}
+		}
+	}
+	for _, message := range messages {
+		f.separateEnums(message.GetEnumType(), message.GetNestedType())
+	}
 }
 
 // dropOptions removes from a declaration what the linker's detail leaves out, and reports whether an option of
