@@ -43,7 +43,7 @@ func courses() *framework.Entity[Course] {
 	})
 	framework.Command(c, "subscribe", func(d *framework.Decider, s Course, e Subscribed) error {
 		switch {
-		case s.Closed || !d.Now().Before(s.Until):
+		case !d.Exists() || s.Closed:
 			return framework.Refuse("not-open")
 		case len(s.Students) >= s.Seats || slices.Contains(s.Students, e.Student):
 			return framework.Refuse("no-seat")

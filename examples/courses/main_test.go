@@ -27,7 +27,7 @@ func TestDeadline(t *testing.T) {
 
 func TestLateTimer(t *testing.T) {
 	frameworktest.For(t, courses()).
-		Given("go", oneSeat).
+		When("go", "define", oneSeat).
 		At(oneSeat.Until). // The timer has not fired yet, as after an outage.
 		When("go", "subscribe", Subscribed{"ada"}).ThenRefused("not-open")
 }
