@@ -20,7 +20,7 @@ import { badge, field, notice } from './widgets.js';
  * @param {string} name
  * @param {string} value
  */
-export function meaningOf(name, value) {
+function meaningOf(name, value) {
   const format = name.endsWith('.ms') ? duration : name.endsWith('.bytes') ? bytes : undefined;
   if (!format || !/^[-+]?\d+$/.test(value)) return '';
   const n = Number(value);
@@ -29,17 +29,24 @@ export function meaningOf(name, value) {
 }
 
 /**
+ * Returns the value of a config for a table.
+ * @param {{ name: string, value: string | null }} config
+ */
+export function configValue({ name, value }) {
+  const meaning = meaningOf(name, value ?? '');
+  return [h('code', {}, shorten(value ?? '')), ' ', meaning && h('span', { class: 'muted' }, `(${meaning})`)];
+}
+
+/**
  * @param {Page} page
  * @param {Topic} topic
  * @returns {Tab}
  */
 export function configsTab(page, topic) {
-  /** @param {Setting} s */
-  const valueOf = (s) => [h('code', {}, shorten(s.value ?? '')), ' ', h('span', { class: 'muted' }, meaningOf(s.name, s.value ?? ''))];
   /** @type {Column<Setting>[]} */
   const columns = [
     { title: 'Config', wide: true, cell: (s) => [h('code', {}, s.name), h('div', { class: 'muted minor' }, s.documentation)] },
-    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, valueOf(s), ' ', s.set ? badge('set', 'info') : s.inherited && badge('inherited', 'info')) },
+    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, configValue(s), ' ', s.set ? badge('set', 'info') : s.inherited && badge('inherited', 'info')) },
   ];
   if (page.mayChange(topic, 'AlterConfigs')) {
     const edit = (/** @type {Setting} */ s) => h('button', { class: 'small', 'aria-label': `Edit ${s.name}`, onclick: () => editConfig(topic, s) }, 'Edit');

@@ -35,7 +35,7 @@ export function jobsView(page) {
       const queue = await get(path`/queues/${name}`, {}, page.signal);
       page.setTitle(`${queue.deadLetterTopic === topic ? 'Dead letters' : 'Messages'} in ${topic}`, { parent });
       list = listing(page, columnsOf(page, queue, topic), { empty: emptyState('Nothing is waiting here.') });
-      page.show(form('row', jump, field('From partition', partition), field('From offset', offset), h('button', {}, 'Jump')), list.element, more);
+      page.show(form('card toolbar', jump, field('From partition', partition), field('From offset', offset), h('button', {}, 'Jump')), list.element, more);
     }
     /** @type {{ messages: Job[] }} */
     const { messages } = await get(path`/topics/${topic}/queues/${name}/messages`, { ...start, limit: pageSize + 1 }, page.signal);
@@ -59,7 +59,7 @@ function columnsOf(page, queue, topic) {
     !['in-flight', 'dying'].includes(job.state) && button(areLetters ? 'Discard' : 'Cancel', () => cancel(queue.name, topic, job), 'small'));
   return [
     { title: 'Position', cell: (job) => link('topic', { name: topic, partition: job.partition, at: job.offset, order: 'oldest' }, `${job.partition} / ${count(job.offset)}`) },
-    { title: 'Key', minor: true, cell: (job) => h('code', {}, previewOf(job, 'key', '')) },
+    { title: 'Key', minor: true, cell: (job) => h('code', { class: 'job-key' }, previewOf(job, 'key', '')) },
     { title: 'Value', wide: true, cell: valueOf },
     { title: 'Failures', numeric: true, minor: true, cell: (job) => count(job.failures) },
     areLetters ? { title: 'Error', wide: true, cell: (job) => h('bdi', {}, shorten(job.error ?? '', 300)) } : { title: 'State', cell: (job) => [job.state, job.due && h('div', { class: 'muted' }, 'due ', timeCell(job.due))] },

@@ -2,7 +2,7 @@
 
 import { change, get, path } from './api.js';
 import { chart } from './chart.js';
-import { meaningOf } from './configs.js';
+import { configValue } from './configs.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
 import { count, plural, shorten } from './format.js';
@@ -38,7 +38,7 @@ const memberColumns = [
 /** @type {Column<QueueConfig>[]} */
 const configColumns = [
   { title: 'Name', wide: true, cell: (c) => [h('code', {}, c.name), h('div', { class: 'muted minor' }, c.documentation)] },
-  { title: 'Value', cell: (c) => [h('code', {}, shorten(c.value)), ' ', h('span', { class: 'muted' }, meaningOf(c.name, c.value)), ' ', !c.default && badge('set', 'info')] },
+  { title: 'Value', cell: (c) => h('div', { class: 'setting' }, configValue(c), ' ', !c.default && badge('set', 'info')) },
 ];
 
 /** @param {Page} page */

@@ -137,8 +137,8 @@ function contents(record, place) {
     key !== null && h('div', { class: 'row' }, new Blob([key]).size <= maxInlineLength && typeof key === 'string' && h('h3', {}, 'Key'), h('div', { class: 'grow' }, inline('Key', key))),
     value === null ? h('p', {}, absences[absenceOf(record)]) : viewer('Value', value),
     headers.length > 0 && table([
-      { title: 'Header', cell: (header) => inline('Name', header.name) },
-      { title: 'Value', cell: (header) => inline('Header', header.value) },
+      { title: 'Header', wide: true, cell: (header) => inline('Name', header.name) },
+      { title: 'Value', wide: true, cell: (header) => inline('Header', header.value) },
     ], headers.slice(0, maxHeaderRows)),
     headers.length > maxHeaderRows && h('small', {}, `A download has all ${count(headers.length)} headers.`),
     h('div', { class: 'row links' }, jobLink(record), story(key, 'Story of this key'), story(correlation, 'Story of this correlation id'), place),
