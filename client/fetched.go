@@ -74,7 +74,7 @@ func plainBatches(data []byte) (total int, next int64) {
 }
 
 // each visits the records of the span. They refer to the response's memory.
-func (f *fetched) each(visit func(*Record) error) error {
+func (f *fetched) each(newHeaders func(int) []Header, visit func(*Record) error) error {
 	var r Record
 	for _, k := range f.decoded {
 		if r = fromKafka(k); r.Offset < f.end {
@@ -84,7 +84,7 @@ func (f *fetched) each(visit func(*Record) error) error {
 		}
 	}
 	var batch kmsg.RecordBatch
-	var headers headerReader
+	headers := headerReader{newHeaders: newHeaders}
 	r.Topic, r.Partition = f.topic, f.partition
 	for data := f.plain; len(data) > 0; data = data[batchSize(data):] {
 		_ = batch.ReadFrom(data[:batchSize(data)]) // plainBatches has checked it
@@ -110,8 +110,9 @@ func (f *fetched) each(visit func(*Record) error) error {
 
 // A headerReader reads the headers of successive records, which usually have the same names.
 type headerReader struct {
-	names []string // by position
-	free  []Header
+	names      []string // by position
+	free       []Header
+	newHeaders func(int) []Header // replaces free unless it is nil
 }
 
 func (h *headerReader) read(b *kbin.Reader) []Header {
@@ -120,7 +121,9 @@ func (h *headerReader) read(b *kbin.Reader) []Header {
 	if n <= 0 {
 		return nil
 	}
-	if len(h.free) < n {
+	if h.newHeaders != nil {
+		h.free = h.newHeaders(n)
+	} else if len(h.free) < n {
 		h.free = make([]Header, max(n, perAllocation))
 	}
 	headers := h.free[:n:n]

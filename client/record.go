@@ -1,7 +1,6 @@
 package client
 
 import (
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -42,8 +41,8 @@ func (r *Record) Header(name string) ([]byte, bool) {
 // LastHeader returns the value of the last header with that name. Use it for the attributes of an event, such
 // as ce_type: a stream processor adds its own after those that it has copied, and the server uses the last.
 func (r *Record) LastHeader(name string) ([]byte, bool) {
-	for _, h := range slices.Backward(r.Headers) {
-		if h.Name == name {
+	for i := range r.Headers {
+		if h := &r.Headers[len(r.Headers)-1-i]; h.Name == name {
 			return h.Value, true
 		}
 	}

@@ -34,6 +34,9 @@ type ReplayRequest struct {
 	Visit func(Record) error
 	// Progress, if set, is called after each fetch, from the goroutine of Replay.
 	Progress func(Progress)
+	// NewHeaders, if set, may be asked for the memory of the next record's headers. A caller that knows when it
+	// is done with the records can reuse it.
+	NewHeaders func(count int) []Header
 }
 
 // Replay reads topics between two sets of offsets and returns when all committed records were
@@ -171,7 +174,7 @@ func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*sp
 // visit visits the records of one response.
 func (r *replay) visit(parts []fetched) error {
 	for i := range parts {
-		err := parts[i].each(func(record *Record) error {
+		err := parts[i].each(r.request.NewHeaders, func(record *Record) error {
 			if err := r.request.Visit(*record); err != nil {
 				return fmt.Errorf("replay %s partition %d offset %d: %w", record.Topic, record.Partition, record.Offset, err)
 			}

@@ -15,7 +15,7 @@ import (
 
 // A replay is folded in chunks of this size, which stay in the processor's cache.
 const (
-	chunkRecords = 2 << 10
+	chunkRecords = 1 << 10
 	chunkBytes   = 2 << 20
 )
 
@@ -84,6 +84,7 @@ func (c *Core) foldLanes(bulk *state.Bulk, records []client.Record) bool {
 // replayChunks folds one chunk of a source while it reads the next, and returns the number of records.
 func replayChunks(ctx context.Context, source Source, request client.ReplayRequest, fold func(records []client.Record, bytes int, last bool) error) (events int64, err error) {
 	var filling, folding []client.Record
+	var headers, foldingHeaders []client.Header // the memory of those records' headers
 	var size int
 	var wait sync.WaitGroup
 	var foldErr error
@@ -92,6 +93,7 @@ func replayChunks(ctx context.Context, source Source, request client.ReplayReque
 			return foldErr
 		}
 		filling, folding, size = folding[:0], filling, 0
+		headers, foldingHeaders = foldingHeaders[:0], headers
 		events += int64(len(folding))
 		wait.Go(func() {
 			foldErr = errDatabaseFailed // stays if Pebble ends this goroutine
@@ -99,6 +101,13 @@ func replayChunks(ctx context.Context, source Source, request client.ReplayReque
 			clear(folding)
 		})
 		return nil
+	}
+	request.NewHeaders = func(count int) []client.Header {
+		if len(headers)+count > cap(headers) {
+			headers = make([]client.Header, 0, 2*cap(headers)+count)
+		}
+		headers = headers[:len(headers)+count]
+		return headers[len(headers)-count:]
 	}
 	request.Visit = func(record client.Record) error {
 		if filling, size = append(filling, record), size+len(record.Value); len(filling) < chunkRecords && size < chunkBytes {
@@ -114,7 +123,7 @@ func replayChunks(ctx context.Context, source Source, request client.ReplayReque
 }
 
 // minBacklog is the number of events from which a start folds in bulk.
-const minBacklog = 4 * chunkRecords
+const minBacklog = 8 * chunkRecords
 
 // foldBacklog folds a long backlog at the start, and returns the offsets at which run has to go on.
 // It gives up at any error, because run meets the same obstacle and knows how to report it.

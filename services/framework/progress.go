@@ -40,9 +40,9 @@ func (c *Core) Confirm(draft *Draft) {
 // storeWatermarks adds those of an event to its stream.
 func storeWatermarks(tx *state.Tx, r *client.Record, stream string) {
 	text, _ := r.LastHeader("ce_" + watermarkAttribute)
-	for _, w := range progress.ParseWatermarks(string(text)) {
-		tx.SetWatermarks(stream, w.Partition, progress.ParseWatermarks(tx.Watermarks(stream, w.Partition)).With(&w).String())
-	}
+	progress.MergeWatermarks(string(text),
+		func(partition string) string { return tx.Watermarks(stream, partition) },
+		func(partition, text string) { tx.SetWatermarks(stream, partition, text) })
 }
 
 // watermarkPartition returns the name that an input partition has in watermarks.

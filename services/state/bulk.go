@@ -1,18 +1,8 @@
 package state
 
 import (
-	"cmp"
-	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
-
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 const (
@@ -25,8 +15,6 @@ const (
 	scanWeight = 4
 	// minTableKeys keeps level 0 from filling up with small tables.
 	minTableKeys = 8 << 10
-	// bulkName is the table that is being written, in the database's directory.
-	bulkName = "bulk.tmp"
 )
 
 // A Bulk collects the writes of many events, and hands them to Pebble as one sorted table. A row is
@@ -37,7 +25,10 @@ const (
 type Bulk struct {
 	database *Database
 	lanes    map[int32]*Tx
-	order    []sortKey // kept for the next commit
+	sets     []*writeSet // that have the keys of a commit
+	touched  byte        // sums up the bytes that are read only to get them into the cache
+	spare    []sortKey   // for sortWords
+	order    []sortKey   // kept for the next commit
 }
 
 // BeginBulk starts a Bulk, which ends with Discard.
@@ -47,7 +38,7 @@ func (d *Database) BeginBulk() *Bulk { return &Bulk{database: d, lanes: map[int3
 func (b *Bulk) Lane(number int32) *Tx {
 	if b.lanes[number] == nil {
 		b.lanes[number] = b.database.Begin()
-		b.lanes[number].lastRows = map[string][]byte{}
+		b.lanes[number].writes, b.lanes[number].lastRows = &writeSet{}, &writeSet{}
 	}
 	return b.lanes[number]
 }
@@ -56,7 +47,7 @@ func (b *Bulk) Lane(number int32) *Tx {
 // encoded, so the caller says by how many bytes they may have grown.
 func (b *Bulk) IsFull(grown int64) bool {
 	for _, t := range b.lanes {
-		grown += t.weight + int64(len(t.writes))*writeOverhead
+		grown += t.weight
 	}
 	return grown >= fitMemory(bulkBytes)
 }
@@ -73,104 +64,54 @@ func (b *Bulk) Discard() {
 func (b *Bulk) Commit() error {
 	var count int
 	for _, t := range b.lanes {
-		if count += len(t.writes); t.err != nil {
+		if count += len(t.writes.list); t.err != nil {
 			return t.err
 		}
 	}
-	all := b.database.Begin()
-	defer all.Discard()
 	if count < minTableKeys {
-		defer b.Discard()
-		all.writes = make(map[string]write, count)
-		for _, t := range b.lanes {
-			maps.Copy(all.writes, t.writes)
-		}
-		return all.Commit()
+		return b.commitBatch(count)
 	}
-	entries := make([]entry, 0, count)
+	b.sets, b.order = b.sets[:0], slices.Grow(b.order[:0], count)
 	for _, t := range b.lanes {
-		clear(t.lastRows)
-		for key, w := range t.writes {
-			value := all.encode(key, w)
-			if entries = append(entries, entry{key, value}); w.row != nil {
-				t.lastRows[key] = value
-			}
+		if b.collect(t); t.err != nil {
+			return t.err
 		}
-		clear(t.writes) // Growing a new map would cost as much as filling it.
 	}
-	if all.err != nil {
-		return all.err
-	}
-	if err := b.ingest(entries); err != nil {
+	if err := b.ingest(); err != nil {
 		return fmt.Errorf("write to state database %s: %w", b.database.path, err)
 	}
 	for _, t := range b.lanes {
+		t.writes.reset()
 		t.err = t.snapshot.release()
 		t.snapshot, t.weight = b.database.acquireSnapshot(), 0
 	}
 	return nil
 }
 
-func (b *Bulk) ingest(entries []entry) error {
-	d := b.database
-	if !d.rebuilding { // The table is durable at once, so the commits before it must be too.
-		if err := d.Sync(); err != nil {
-			return err
-		}
+func (b *Bulk) commitBatch(count int) error {
+	defer b.Discard()
+	all, entries := b.database.Begin(), make([]entry, 0, count)
+	defer all.Discard()
+	for _, t := range b.lanes {
+		entries = t.appendEntries(entries)
+		all.fail(t.err)
 	}
-	b.order = slices.Grow(b.order[:0], len(entries))
-	var key []byte
-	for i := range entries {
-		key = append(key[:0], entries[i].key...)
-		d.filter.Add(key)
-		b.order = append(b.order, sortKey{index: i})
-	}
-	sortKeys(b.order, entries, 0)
-	path := d.config.FS.PathJoin(d.path, bulkName)
-	file, err := d.config.FS.Create(path, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	table := sstable.NewWriter(objstorageprovider.NewFileWritable(file), d.tableOptions)
-	for i := 0; i < len(b.order) && err == nil; i++ {
-		e := &entries[b.order[i].index]
-		if key = append(key[:0], e.key...); e.value == nil {
-			err = table.Delete(key)
-		} else {
-			err = table.Set(key, e.value)
-		}
-	}
-	if err = cmp.Or(err, table.Close()); err == nil {
-		err = d.recent.commit(nil, func() error { return d.pebble.Ingest(context.Background(), []string{path}) })
-	}
-	return errors.Join(err, d.retireSnapshot(), d.config.FS.RemoveAll(path))
+	return all.apply(entries)
 }
 
-// A sortKey stands for an entry, and has eight bytes of its key.
-type sortKey struct {
-	word  uint64
-	index int
-}
-
-// sortKeys sorts keys that agree in their first bytes. It compares copies of the next eight, because
-// each look at a key itself would miss the processor's cache.
-func sortKeys(order []sortKey, entries []entry, agreed int) {
-	const few, longest = 8, 128
-	if len(order) <= few || agreed >= longest {
-		slices.SortFunc(order, func(a, b sortKey) int { return strings.Compare(entries[a.index].key, entries[b.index].key) })
-		return
-	}
-	for i := range order {
-		var word [8]byte
-		key := entries[order[i].index].key
-		copy(word[:], key[min(agreed, len(key)):])
-		order[i].word = binary.BigEndian.Uint64(word[:])
-	}
-	slices.SortFunc(order, func(a, b sortKey) int { return cmp.Compare(a.word, b.word) })
-	for n := 1; len(order) > 1; order, n = order[n:], 1 {
-		for n < len(order) && order[n].word == order[0].word {
-			n++
+// collect adds a lane's keys to the order. It encodes the rows into lastRows.
+func (b *Bulk) collect(t *Tx) {
+	set := uint32(len(b.sets))
+	b.sets = append(b.sets, t.writes, t.lastRows)
+	t.lastRows.reset()
+	for i := range t.writes.list {
+		switch w := &t.writes.list[i]; w.kind {
+		case writesNothing:
+		case writesRow:
+			b.order = append(b.order, sortKey{set: set + 1, index: uint32(len(t.lastRows.list))})
+			t.lastRows.setValue(t.lastRows.add(t.writes.bytesOf(w.key)), t.valueOf(w))
+		default:
+			b.order = append(b.order, sortKey{set: set, index: uint32(i)})
 		}
-		sortKeys(order[:n], entries, agreed+8)
 	}
 }

@@ -86,7 +86,7 @@ type Database struct {
 	lock   *pebble.Lock
 
 	tableOptions sstable.WriterOptions // for a Bulk
-	writeSets    sync.Pool             // of small maps, which saves each decision an allocation
+	writeSets    sync.Pool             // of small writeSets, which saves each decision an allocation
 
 	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
 	// values are not kept either, because a rebuild rarely reads them.
@@ -161,12 +161,13 @@ func open(config Config, name string) (*Database, error) {
 	// Keys are mostly random, so each compaction of level 0 rewrites all of the next level. With the
 	// filters, more tables in level 0 cost less than that.
 	options.L0CompactionThreshold, options.L0StopWritesThreshold = 12, 24
-	options.MaxManifestFileSize = 1 // See replaceManifests.
 	if name == nextName {
 		// A rebuild starts over after a crash, so it needs no write-ahead log. It also reads few of its tables.
 		options.DisableWAL, options.L0CompactionThreshold, options.L0StopWritesThreshold = true, 32, 64
 		options.CacheSize -= int64(options.MemTableSize) // A Bulk needs that memory.
 		options.MemTableSize /= 2
+	} else {
+		options.MaxManifestFileSize = 1 // See replaceManifests.
 	}
 	options.EnsureDefaults()
 	db, err := pebble.Open(path, options)

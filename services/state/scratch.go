@@ -37,7 +37,12 @@ func (s *scratchRows) commit(entries []entry) {
 // scanScratch is scan for a database from NewScratch. It looks at every key, since folds and decisions rarely scan.
 func (t *Tx) scanScratch(start, end []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
-		keys := append(keysBetween(t.database.scratch.values, start, end), keysBetween(t.writes, start, end)...)
+		keys := t.writes.keysBetween(start, end)
+		for key := range t.database.scratch.values {
+			if key >= string(start) && key < string(end) {
+				keys = append(keys, key)
+			}
+		}
 		slices.Sort(keys)
 		for _, key := range slices.Compact(keys) {
 			if value, found := t.get([]byte(key)); found && !yield([]byte(key), value) {
@@ -45,13 +50,4 @@ func (t *Tx) scanScratch(start, end []byte) iter.Seq2[[]byte, []byte] {
 			}
 		}
 	}
-}
-
-func keysBetween[V any](rows map[string]V, start, end []byte) (keys []string) {
-	for key := range rows {
-		if key >= string(start) && key < string(end) {
-			keys = append(keys, key)
-		}
-	}
-	return keys
 }

@@ -14,10 +14,17 @@ var ErrRow = errors.New("row and type do not fit")
 
 // A Table is a named set of rows of type V. A row's key is a list of strings. V must have only one JSON encoding:
 // structs and slices, no floats.
-type Table[V any] struct{ name string }
+type Table[V any] struct {
+	name    string
+	isPlain bool
+}
 
 // NewTable returns the table with this name, which must be unique within a service.
 func NewTable[V any](name string) Table[V] { return Table[V]{name: name} }
+
+// Plain returns a table whose rows stay decoded until the commit, so that one which comes and goes is never encoded.
+// Its rows must read back from their JSON as they are, and what they point to must not change after Put or Get.
+func (table Table[V]) Plain() Table[V] { return Table[V]{table.name, true} }
 
 // Name returns the name under which a Removal sees the table.
 func (table Table[V]) Name() string { return table.name }
@@ -41,32 +48,46 @@ func (t *Tx) scanCompared(space byte) iter.Seq2[[]byte, []byte] {
 
 // Get returns the row at key. A row that cannot be decoded sets t.Err.
 func (table Table[V]) Get(t *Tx, key ...string) (V, bool) {
-	var row V
+	var zero V
 	if t.check != nil {
 		// Without the copy, every caller's key would escape to the heap.
 		if err := t.check(table.name, slices.Clone(key)); err != nil {
 			t.fail(err)
-			return row, false
+			return zero, false
 		}
 	}
-	found := table.read(t, &row, key)
-	return row, found
+	stored := t.key(spaceDomain, table.name, key...)
+	if table.isPlain {
+		if row, found := t.writes.rowOf(stored).(*V); found {
+			return *row, true
+		}
+	}
+	if row := table.read(t, stored, key); row != nil {
+		return *row, true
+	}
+	return zero, false
 }
 
-func (table Table[V]) read(t *Tx, row *V, key []string) bool {
-	value, found := t.get(t.key(spaceDomain, table.name, key...))
+// read decodes the row that has a key in the database, and returns nil if there is none.
+func (table Table[V]) read(t *Tx, stored []byte, key []string) *V {
+	value, found := t.get(stored)
 	if !found {
-		return false
+		return nil
 	}
+	row := new(V)
 	if err := fastjson.Unmarshal(value, row); err != nil {
 		t.fail(fmt.Errorf("read row %q of table %s: %w: %w", slices.Clone(key), table.name, ErrRow, err))
-		return false
+		return nil
 	}
-	return true
+	return row
 }
 
 // Put writes the row at key.
 func (table Table[V]) Put(t *Tx, row V, key ...string) {
+	if table.isPlain {
+		t.setRow(t.key(spaceDomain, table.name, key...), &row)
+		return
+	}
 	value, err := fastjson.Marshal(&row)
 	if err != nil {
 		t.fail(fmt.Errorf("write row %q of table %s: %w: %w", slices.Clone(key), table.name, ErrRow, err))
@@ -79,11 +100,15 @@ func (table Table[V]) Put(t *Tx, row V, key ...string) {
 // decodes and encodes a row only once for all its updates in a transaction. The row must therefore
 // hold nothing that its JSON leaves out, and change must neither keep it nor access it through t.
 func (table Table[V]) Update(t *Tx, change func(row *V, found bool), key ...string) {
-	row, found := t.writes[string(t.key(spaceDomain, table.name, key...))].row.(*V)
+	stored := t.key(spaceDomain, table.name, key...)
+	row, found := t.writes.rowOf(stored).(*V)
 	if !found {
-		row = new(V)
-		found = table.read(t, row, key)
-		t.write(t.key(spaceDomain, table.name, key...), write{row: row})
+		if row = table.read(t, stored, key); row == nil {
+			row = new(V)
+		} else {
+			found = true
+		}
+		t.setRow(stored, row)
 	}
 	change(row, found)
 }

@@ -48,7 +48,7 @@ func (table Table[V]) bounds(t *Tx, r Range) (start, end string) {
 }
 
 func (t *Tx) visitKeys(start, end []byte, descending bool, visit func([]string) bool) error {
-	if len(t.writes) > 0 {
+	if len(t.writes.all()) > 0 {
 		return errors.New("a range does not include the transaction's own writes; use Scan")
 	}
 	stored, err := t.snapshot.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})

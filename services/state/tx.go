@@ -21,30 +21,20 @@ import (
 type Tx struct {
 	database *Database
 	snapshot *snapshot
-	writes   map[string]write
-	pooled   bool // writes has never been large; a map does not shrink, and would slow each later user
+	writes   *writeSet // nil until the first write
 	err      error
 
 	check func(table string, key []string) error // see Restrict
 
 	// lastRows is nil except in a lane of a Bulk. There it has the rows of Table.Update as the last
 	// commit has written them, since their streams are likely to go on.
-	lastRows map[string][]byte
+	lastRows *writeSet
 	weight   int64 // the bytes that were read and written, and the cost of scans
 
 	versioned   bool     // the database has a version other than 0
 	buffer      []byte   // of key
 	firstBuffer [96]byte // fits the usual keys
 }
-
-// A write is the new value of a key. If both fields are nil, the key is deleted.
-type write struct {
-	value []byte
-	row   any // from Table.Update, until it is encoded
-}
-
-// fewWrites is the number of keys that fit a map before it first grows.
-const fewWrites = 8
 
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
@@ -56,7 +46,8 @@ func (d *Database) Begin() *Tx {
 // Reserve makes room for a number of writes, before the first of them.
 func (t *Tx) Reserve(writes int) {
 	if t.writes == nil && writes > fewWrites {
-		t.writes = make(map[string]write, writes)
+		t.writes = &writeSet{}
+		t.writes.reserve(writes)
 	}
 }
 
@@ -80,23 +71,36 @@ func (t *Tx) Discard() {
 		}
 		t.snapshot = nil
 	}
-	if t.pooled {
-		clear(t.writes)
+	if t.writes != nil && t.writes.isSmall() {
+		t.writes.reset()
 		t.database.writeSets.Put(t.writes)
 	}
-	t.writes, t.pooled = nil, false
+	t.writes = nil
 }
 
 // Commit applies all writes atomically and ends the transaction. It does not wait for the disk: see Database.Sync. The
 // caller ensures that no transaction writes what a concurrent one has read.
 func (t *Tx) Commit() error {
 	defer t.Discard()
-	const overhead = 16 // of a batch, and of each of its entries
-	entries, size := make([]entry, 0, len(t.writes)), overhead
-	for key, w := range t.writes {
-		value := t.encode(key, w)
-		entries, size = append(entries, entry{key, value}), size+len(key)+len(value)+overhead
+	return t.apply(t.appendEntries(make([]entry, 0, len(t.writes.all()))))
+}
+
+// appendEntries appends copies of the writes.
+func (t *Tx) appendEntries(entries []entry) []entry {
+	for i := range t.writes.all() {
+		if w := &t.writes.list[i]; w.kind != writesNothing {
+			e := entry{string(t.writes.bytesOf(w.key)), t.valueOf(w)}
+			if w.kind == writesValue {
+				e.value = bytes.Clone(e.value)
+			}
+			entries = append(entries, e)
+		}
 	}
+	return entries
+}
+
+// apply commits entries, unless the transaction has failed.
+func (t *Tx) apply(entries []entry) error {
 	if t.err != nil || len(entries) == 0 {
 		return t.err
 	}
@@ -106,6 +110,11 @@ func (t *Tx) Commit() error {
 	}
 	// Pebble inserts keys much faster when they come in order.
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })
+	const overhead = 16 // of a batch, and of each of its entries
+	size := overhead
+	for _, e := range entries {
+		size += len(e.key) + len(e.value) + overhead
+	}
 	batch := t.database.pebble.NewBatchWithSize(size)
 	defer batch.Close() //nolint:errcheck // the batch was committed or is dropped
 	for _, e := range entries {
@@ -128,35 +137,43 @@ func (t *Tx) Commit() error {
 
 // EncodeRows encodes the rows of Table.Update, as Commit would, and returns Err.
 func (t *Tx) EncodeRows() error {
-	for key, w := range t.writes {
-		if w.row != nil {
-			t.writes[key] = write{value: t.encode(key, w)}
+	for i := range t.writes.all() {
+		if w := &t.writes.list[i]; w.kind == writesRow {
+			t.writes.setValue(w, t.valueOf(w))
 		}
 	}
 	return t.err
 }
 
-// encode returns the value of a write, nil for a deletion.
-func (t *Tx) encode(key string, w write) []byte {
-	if w.row == nil {
-		return w.value
+// valueOf returns the value of one of the transaction's writes, nil for a deletion.
+func (t *Tx) valueOf(w *write) []byte {
+	switch w.kind {
+	case writesValue:
+		return t.writes.bytesOf(w.value)
+	case writesRow:
+		return t.encode(t.writes.bytesOf(w.key), t.writes.rows[w.row])
+	default:
+		return nil
 	}
+}
+
+func (t *Tx) encode(key []byte, row any) []byte {
 	defer func() { // The row's own MarshalJSON may panic, and Commit runs outside of any fold.
 		if cause := recover(); cause != nil {
-			t.fail(fmt.Errorf("write row %q: %w: panic: %s", formatKey([]byte(key)), ErrRow, panics.Describe(cause)))
+			t.fail(fmt.Errorf("write row %q: %w: panic: %s", formatKey(key), ErrRow, panics.Describe(cause)))
 		}
 	}()
-	value, err := fastjson.Marshal(w.row)
+	value, err := fastjson.Marshal(row)
 	if err != nil {
-		t.fail(fmt.Errorf("write row %q: %w: %w", formatKey([]byte(key)), ErrRow, err))
+		t.fail(fmt.Errorf("write row %q: %w: %w", formatKey(key), ErrRow, err))
 	}
 	return value
 }
 
 // get returns the value of a key, which must not be changed.
 func (t *Tx) get(key []byte) ([]byte, bool) {
-	if w, written := t.writes[string(key)]; written {
-		value := t.encode(string(key), w)
+	if w := t.writes.find(key); w != nil {
+		value := t.valueOf(w)
 		return value, value != nil
 	}
 	if t.database.scratch != nil {
@@ -166,7 +183,8 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 	if t.database.filter.Excludes(key) {
 		return nil, false
 	}
-	if value, found := t.lastRows[string(key)]; found {
+	if w := t.lastRows.find(key); w != nil {
+		value := t.lastRows.bytesOf(w.value)
 		t.weight += int64(len(value))
 		return value, true
 	}
@@ -197,31 +215,38 @@ func (t *Tx) getStored(key []byte) ([]byte, bool) {
 	return append([]byte{}, value...), true
 }
 
+// set copies the key and the value.
 func (t *Tx) set(key, value []byte) {
-	if value == nil {
-		value = []byte{}
-	}
-	t.write(key, write{value: value})
+	w := t.write(key)
+	t.writes.setValue(w, value)
+	t.weight += int64(len(value))
+}
+
+// setRow keeps a row until the commit encodes it.
+func (t *Tx) setRow(key []byte, row any) {
+	w := t.write(key)
+	t.writes.setRow(w, row)
 }
 
 func (t *Tx) delete(key []byte) {
-	if t.lastRows != nil && t.database.filter.Excludes(key) { // Pebble has never had the key, so it needs no tombstone.
-		delete(t.writes, string(key))
-		return
+	kind := writesTombstone
+	if t.lastRows != nil && t.database.filter.Excludes(key) {
+		kind = writesNothing
 	}
-	t.write(key, write{})
+	w := t.write(key)
+	t.writes.setKind(w, kind)
 }
 
-func (t *Tx) write(key []byte, w write) {
+func (t *Tx) write(key []byte) *write {
 	if t.writes == nil {
-		t.pooled = true
-		if t.writes, _ = t.database.writeSets.Get().(map[string]write); t.writes == nil {
-			t.writes = map[string]write{}
+		if t.writes, _ = t.database.writeSets.Get().(*writeSet); t.writes == nil {
+			t.writes = &writeSet{}
 		}
 	}
-	t.writes[string(key)] = w
-	t.pooled = t.pooled && len(t.writes) <= fewWrites
-	t.weight += int64(len(key) + len(w.value))
+	before := len(t.writes.list)
+	w := t.writes.add(key)
+	t.weight += int64((len(t.writes.list) - before) * (len(key) + writeOverhead))
+	return w
 }
 
 // scan yields the rows from start (inclusive) to end (exclusive) in key order. The bytes are valid until the next
@@ -231,9 +256,9 @@ func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 		return t.scanScratch(start, end)
 	}
 	return func(yield func(key, value []byte) bool) {
-		written := keysBetween(t.writes, start, end)
+		written := t.writes.keysBetween(start, end)
 		slices.Sort(written)
-		t.weight += scanWeight * int64(len(t.writes))
+		t.weight += scanWeight * int64(len(t.writes.all()))
 		stored, err := t.snapshot.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
 		if err != nil {
 			t.fail(fmt.Errorf("scan state database %s: %w", t.database.path, err))
@@ -250,9 +275,9 @@ func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 				if valid && written[0] == string(stored.Key()) {
 					valid = stored.NextPrefix()
 				}
-				key := written[0]
+				key := []byte(written[0])
 				written = written[1:]
-				if value := t.encode(key, t.writes[key]); value != nil && !yield([]byte(key), value) {
+				if value := t.valueOf(t.writes.find(key)); value != nil && !yield(key, value) {
 					return
 				}
 				continue

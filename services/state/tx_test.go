@@ -9,7 +9,7 @@ import (
 // A pool may drop what it gets, and does so at random under the race detector, so one reuse in many attempts counts.
 func TestSmallWriteSetsAreReused(t *testing.T) {
 	if !isReused(func(*Tx) {}) {
-		t.Error("no transaction gets the map of the one before it")
+		t.Error("no transaction gets the set of the one before it")
 	}
 }
 
@@ -35,11 +35,11 @@ func TestLargeWriteSetsAreNotReused(t *testing.T) {
 			for n := range 1000 {
 				tx.set([]byte(strconv.Itoa(n)), nil)
 			}
-			clear(tx.writes)
+			tx.writes.reset()
 		},
 	} {
 		if isReused(enlarge) {
-			t.Errorf("the next transaction gets a large map that was %s", name)
+			t.Errorf("the next transaction gets a large set that was %s", name)
 		}
 	}
 }

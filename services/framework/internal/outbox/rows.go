@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"time"
+	"unicode/utf8"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -14,9 +15,9 @@ import (
 // have names that it knows, with the stream where it expects it. No declared name starts with a dot or has a
 // colon, so these rows cannot be taken for those of Rows or of conditions.
 var (
-	entries = state.NewTable[Entry]("rows..outbox") // by stream and key
-	queues  = state.NewTable[Queue]("call")         // by effect and stream
-	alarms  = state.NewTable[Alarm]("timer")        // by effect, due time, number and stream
+	entries = state.NewTable[Entry]("rows..outbox").Plain() // by stream and key
+	queues  = state.NewTable[Queue]("call").Plain()         // by effect and stream
+	alarms  = state.NewTable[Alarm]("timer").Plain()        // by effect, due time, number and stream
 )
 
 // An Entry is a pending call or timer.
@@ -69,7 +70,7 @@ func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 		switch applyToProgress(tx, record, &c, &e, isPending); {
 		case c.Op == Start && !isPending:
 			add(tx, record.Stream, &Entry{
-				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Alias: c.Alias, Correlation: record.Correlation, TraceParent: record.TraceParent,
+				Effect: c.Effect, Key: c.Key, Data: c.Data, Due: c.Due, Alias: c.Alias, Correlation: asStored(record.Correlation), TraceParent: asStored(record.TraceParent),
 			})
 		case c.Op == Start || c.Op == Noted || !isPending:
 		case c.Op == Move:
@@ -83,6 +84,14 @@ func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 			remove(tx, record.Stream, &e)
 		}
 	}
+}
+
+// asStored returns a header's text as it reads back from JSON.
+func asStored(text string) string {
+	if utf8.ValidString(text) {
+		return text
+	}
+	return string([]rune(text))
 }
 
 func add(tx *state.Tx, stream string, e *Entry) {

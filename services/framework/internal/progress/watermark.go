@@ -98,8 +98,20 @@ func (list Watermarks) String() string {
 }
 
 // ParseWatermarks leaves out those that are malformed.
-func ParseWatermarks(text string) (list Watermarks) {
-	for rest := range strings.FieldsSeq(text) {
+func ParseWatermarks(text string) Watermarks { return appendParsed(nil, text) }
+
+// MergeWatermarks adds the watermarks in a text to those that a store has of their partitions.
+func MergeWatermarks(text string, get func(partition string) string, set func(partition, text string)) {
+	var added, stored [2]Watermark // These fit the usual lists, which then need no allocation.
+	for _, w := range appendParsed(added[:0], text) {
+		set(w.Partition, appendParsed(stored[:0], get(w.Partition)).With(&w).String())
+	}
+}
+
+func appendParsed(list Watermarks, text string) Watermarks {
+	for text != "" {
+		var rest string
+		rest, text, _ = strings.Cut(text, " ")
 		valid := true
 		field := func() (value string) {
 			value, rest, _ = strings.Cut(rest, ":")
