@@ -132,12 +132,12 @@ func (p Payment) awaitsCharge() bool {
 func (p Payment) awaitsVoid() bool { return p.RefundRequested && !p.Refunded }
 
 // record turns the outcome of a call into events.
-func (s *service) record(d *framework.Decider, p Payment, r Request, outcome Outcome) error {
+func (s *service) record(d *framework.Decider, p Payment, r Request, o Outcome) error {
 	// A charge may have raced with a refund, whose void gives it back. An instance of version 0.7 records outcomes too.
 	if r.Void && !p.awaitsVoid() || !r.Void && !p.awaitsCharge() {
 		return s.resume(d, p)
 	}
-	switch o := outcome.(type) {
+	switch o.Kind {
 	case Voided:
 		amount, _ := event.FromMinor(o.AmountMinor, p.Charge.Currency, p.Charge.MinorDigits)
 		return d.Append(event.PaymentRefunded{OrderID: d.Stream(), AmountMinor: amount, PSPRef: o.Reference})
@@ -152,7 +152,7 @@ func (s *service) record(d *framework.Decider, p Payment, r Request, outcome Out
 	case GivenUp:
 		return s.declineAndVoid(d, p, o.Code)
 	}
-	return fmt.Errorf("%T is not an outcome of a call", outcome)
+	return fmt.Errorf("%q is not an outcome of a call", o.Kind)
 }
 
 // declineAndVoid declines a payment and requests a refund in one append. If another instance

@@ -17,20 +17,21 @@ var (
 	captured  = event.PaymentCaptured{OrderID: "1", AmountMinor: 2000, PSPRef: "r", Lines: lines}
 	declined  = event.PaymentDeclined{OrderID: "1", Code: "x"}
 	refund    = event.PaymentRefundRequested{OrderID: "1", Reason: "shipment.cancelled"}
-	charged   = payment.Charged{AmountMinor: 2000, Reference: "r"}
+	none      payment.Outcome
+	charged   = payment.Outcome{Kind: payment.Charged, AmountMinor: 2000, Reference: "r"}
 )
 
-// service returns the service with a provider that has these outcomes. nil forbids the call.
+// service returns the service with a provider that has these outcomes. none forbids the call.
 func service(t *testing.T, charge, void payment.Outcome) *framework.Entity[payment.Payment] {
 	return payment.New(payment.Provider{
 		Charge: func(_ context.Context, key string, r payment.Request) (payment.Outcome, error) {
-			if charge == nil || key != "1" || r != (payment.Request{Order: "1", AmountMinor: 2000, Currency: "EUR", Method: "card"}) {
+			if charge == none || key != "1" || r != (payment.Request{Order: "1", AmountMinor: 2000, Currency: "EUR", Method: "card"}) {
 				t.Errorf("unexpected charge %+v with key %q", r, key)
 			}
 			return charge, nil
 		},
 		Void: func(_ context.Context, key string) (payment.Outcome, error) {
-			if void == nil || key != "1" {
+			if void == none || key != "1" {
 				t.Errorf("unexpected void with key %q", key)
 			}
 			return void, nil
@@ -60,7 +61,7 @@ func TestReactions(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			frameworktest.For(t, service(t, nil, nil)).Given("1", c.given...).
+			frameworktest.For(t, service(t, none, none)).Given("1", c.given...).
 				WhenEvent(c.topic, "1", c.in.EventType(), c.in).Then(c.want...).
 				WhenEvent(c.topic, "1", c.in.EventType(), c.in).Then()
 		})
@@ -78,20 +79,20 @@ func cancel(test *frameworktest.Case) *frameworktest.Case {
 }
 
 func TestCharge(t *testing.T) {
-	for outcome, want := range map[payment.Outcome]any{charged: captured, payment.Refused{Code: "x"}: declined} {
-		ordered(t, outcome, nil).WhenCalled().Then(want).WhenCalled().Then()
+	for outcome, want := range map[payment.Outcome]any{charged: captured, payment.Outcome{Kind: payment.Refused, Code: "x"}: declined} {
+		ordered(t, outcome, none).WhenCalled().Then(want).WhenCalled().Then()
 	}
 }
 
 // Only a charge of the full amount is captured. Anything else is declined and voided.
 func TestTheProviderDidSomethingElse(t *testing.T) {
 	for outcome, code := range map[payment.Outcome]string{
-		payment.Charged{AmountMinor: 1}:    payment.CodeAmount,
-		payment.Charged{AmountMinor: 2001}: payment.CodeAmount,
-		payment.Charged{}:                  payment.CodeAmount,
-		payment.GivenUp{Code: "x"}:         "x",
+		payment.Outcome{Kind: payment.Charged, AmountMinor: 1}:    payment.CodeAmount,
+		payment.Outcome{Kind: payment.Charged, AmountMinor: 2001}: payment.CodeAmount,
+		payment.Outcome{Kind: payment.Charged}:                    payment.CodeAmount,
+		payment.Outcome{Kind: payment.GivenUp, Code: "x"}:         "x",
 	} {
-		ordered(t, outcome, payment.Voided{}).
+		ordered(t, outcome, payment.Outcome{Kind: payment.Voided}).
 			WhenCalled().Then(event.PaymentDeclined{OrderID: "1", Code: code}, event.PaymentRefundRequested{OrderID: "1", Reason: "payment.declined"}).
 			WhenCalled().Then(event.PaymentRefunded{OrderID: "1"})
 	}
@@ -110,7 +111,7 @@ func TestVoid(t *testing.T) {
 		"free of charge":  {[]any{event.PaymentRequested{Currency: "EUR"}, captured}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cancel(frameworktest.For(t, service(t, nil, payment.Voided{AmountMinor: c.amount, Reference: "r"})).Given("1", c.given...)).
+			cancel(frameworktest.For(t, service(t, none, payment.Outcome{Kind: payment.Voided, AmountMinor: c.amount, Reference: "r"})).Given("1", c.given...)).
 				WhenCalled().Then(event.PaymentRefunded{OrderID: "1", AmountMinor: c.amount, PSPRef: "r"}).
 				WhenCalled().Then()
 		})
@@ -120,24 +121,24 @@ func TestVoid(t *testing.T) {
 // A provider that has lost its ledger refunds nothing and reports success.
 func TestNothingGivenBack(t *testing.T) {
 	const reason = "order 1: the provider refunded nothing and does not know the charge"
-	cancel(ordered(t, charged, payment.Voided{}).WhenCalled()).
+	cancel(ordered(t, charged, payment.Outcome{Kind: payment.Voided}).WhenCalled()).
 		WhenCalled().ThenFails(reason).WhenCalled().ThenFails(reason).
 		ThenCalls("1", "psp", payment.Request{Order: "1", Void: true, Captured: true})
 }
 
 func TestRefundDoesNotWaitForTheCharge(t *testing.T) {
-	cancel(ordered(t, nil, payment.Voided{})).WhenCalled().Then(event.PaymentRefunded{OrderID: "1"}).ThenCalls("1", "psp")
+	cancel(ordered(t, none, payment.Outcome{Kind: payment.Voided})).WhenCalled().Then(event.PaymentRefunded{OrderID: "1"}).ThenCalls("1", "psp")
 }
 
 func TestOvertakenOutcomes(t *testing.T) {
-	for _, outcome := range []payment.Outcome{charged, payment.Charged{AmountMinor: 1}, payment.Refused{}, payment.GivenUp{}} {
-		cancel(ordered(t, outcome, nil).WhenSent()).WhenResponded().Then().ThenCalls("1", "psp", payment.Request{Order: "1", Void: true})
+	for _, outcome := range []payment.Outcome{charged, payment.Outcome{Kind: payment.Charged, AmountMinor: 1}, payment.Outcome{Kind: payment.Refused}, payment.Outcome{Kind: payment.GivenUp}} {
+		cancel(ordered(t, outcome, none).WhenSent()).WhenResponded().Then().ThenCalls("1", "psp", payment.Request{Order: "1", Void: true})
 		// An instance of version 0.7 appends these events without ending the call.
 		for _, first := range []any{captured, declined, refund} {
-			ordered(t, outcome, nil).WhenSent().Given("1", first).WhenResponded().Then()
+			ordered(t, outcome, none).WhenSent().Given("1", first).WhenResponded().Then()
 		}
 	}
-	cancel(ordered(t, nil, payment.Voided{})).Given("1", event.PaymentRefunded{}).WhenCalled().Then().ThenCalls("1", "psp")
+	cancel(ordered(t, none, payment.Outcome{Kind: payment.Voided})).Given("1", event.PaymentRefunded{}).WhenCalled().Then().ThenCalls("1", "psp")
 }
 
 func TestCallsOfStoredPayments(t *testing.T) {
@@ -150,13 +151,13 @@ func TestCallsOfStoredPayments(t *testing.T) {
 		"refunded":            {[]any{requested, refund, event.PaymentRefunded{}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			frameworktest.For(t, service(t, nil, nil)).Given("1", c.given...).WhenBackfilled().Then().ThenCalls("1", "psp", c.calls...)
+			frameworktest.For(t, service(t, none, none)).Given("1", c.given...).WhenBackfilled().Then().ThenCalls("1", "psp", c.calls...)
 		})
 	}
 }
 
 // An instance of version 0.7 requests a refund during a charge, and exits before it has made the call.
 func TestRefundOfAnOlderInstance(t *testing.T) {
-	ordered(t, charged, payment.Voided{AmountMinor: 2000}).Given("1", refund).
+	ordered(t, charged, payment.Outcome{Kind: payment.Voided, AmountMinor: 2000}).Given("1", refund).
 		WhenCalled().Then().WhenCalled().Then(event.PaymentRefunded{OrderID: "1", AmountMinor: 2000})
 }

@@ -18,26 +18,28 @@ type Request struct {
 	MinorDigits *int   `json:"minorDigits,omitempty"` // as in payment.requested
 }
 
-// An Outcome is what a call has achieved: Charged, Refused, GivenUp or Voided.
-type Outcome any
+// An Outcome is what a call has achieved.
+type Outcome struct {
+	Kind Kind `json:"kind"`
+	// AmountMinor is what was charged or refunded, in minor units according to ISO 4217.
+	AmountMinor int64  `json:"amountMinor,omitempty"`
+	Reference   string `json:"reference,omitempty"`
+	Code        string `json:"code,omitempty"` // of Refused and GivenUp
+}
 
-type (
-	// Charged says that the provider has charged, now or earlier. Amounts of outcomes are in minor units according to
-	// ISO 4217.
-	Charged struct {
-		AmountMinor int64
-		Reference   string
-	}
+// A Kind is a kind of Outcome.
+type Kind string
+
+const (
+	// Charged says that the provider has charged, now or earlier.
+	Charged Kind = "charged"
 	// Refused says that the provider has not charged and never will.
-	Refused struct{ Code string }
+	Refused Kind = "refused"
 	// GivenUp says that the provider declined, or charged another amount, and may have charged or still charge: the
 	// payment is declined and voided.
-	GivenUp struct{ Code string }
-	// Voided says that the provider refunded AmountMinor (0: it had not charged) and will not charge this key any more.
-	Voided struct {
-		AmountMinor int64
-		Reference   string
-	}
+	GivenUp Kind = "given-up"
+	// Voided says that the provider refunded the amount (0: it had not charged) and will not charge this key any more.
+	Voided Kind = "voided"
 )
 
 // A Provider charges and voids. Calls are idempotent by key. After an error the outcome is unknown.
@@ -52,9 +54,9 @@ func (p Provider) send(ctx context.Context, _ string, r Request) (Outcome, error
 		return p.Charge(ctx, r.Order, r)
 	}
 	outcome, err := p.Void(ctx, r.Order)
-	if voided, ok := outcome.(Voided); ok && r.Captured && voided.AmountMinor == 0 {
+	if err == nil && r.Captured && outcome.AmountMinor == 0 {
 		// The error keeps the call pending until the provider finds the charge. Its status says that the provider is up.
-		return nil, web.NewProblem(http.StatusNotFound, "order %s: the provider refunded nothing and does not know the charge", r.Order)
+		return Outcome{}, web.NewProblem(http.StatusNotFound, "order %s: the provider refunded nothing and does not know the charge", r.Order)
 	}
 	return outcome, err
 }

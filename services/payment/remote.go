@@ -18,46 +18,46 @@ func Remote(found *provider.Finder) Provider {
 		Charge: func(ctx context.Context, key string, p Request) (Outcome, error) {
 			amount, exact := event.ToMinor(p.AmountMinor, p.Currency, p.MinorDigits)
 			if !exact { // the currency has no such amount
-				return GivenUp{Code: CodeAmount}, nil
+				return Outcome{Kind: GivenUp, Code: CodeAmount}, nil
 			}
 			calls, _, err := found.Get(ctx)
 			if err != nil {
-				return nil, err
+				return Outcome{}, err
 			}
 			entry, err := calls.Charge(ctx, provider.Charge{Key: key, AmountMinor: amount, Currency: p.Currency, Method: p.Method})
 			found.InvalidateOnError(err)
 			if code := declineReason(err); code != "" {
-				return GivenUp{Code: code}, nil
+				return Outcome{Kind: GivenUp, Code: code}, nil
 			}
 			if err != nil {
-				return nil, err
+				return Outcome{}, err
 			}
 			switch {
 			case entry.Status == provider.Charged && entry.Currency != "" && entry.Currency != p.Currency:
-				return GivenUp{Code: CodeAmount}, nil
+				return Outcome{Kind: GivenUp, Code: CodeAmount}, nil
 			case entry.Status == provider.Charged:
-				return Charged{AmountMinor: entry.AmountMinor, Reference: entry.Reference}, nil
+				return Outcome{Kind: Charged, AmountMinor: entry.AmountMinor, Reference: entry.Reference}, nil
 			case entry.Status == provider.Voided:
-				return Refused{Code: provider.Voided}, nil
+				return Outcome{Kind: Refused, Code: provider.Voided}, nil
 			case entry.Status == provider.Declined:
-				return GivenUp{Code: entry.Code}, nil
+				return Outcome{Kind: GivenUp, Code: entry.Code}, nil
 			}
-			return nil, fmt.Errorf("charge is %q: %w", entry.Status, framework.ErrUndecided)
+			return Outcome{}, fmt.Errorf("charge is %q: %w", entry.Status, framework.ErrUndecided)
 		},
 		Void: func(ctx context.Context, key string) (Outcome, error) {
 			calls, _, err := found.Get(ctx)
 			if err != nil {
-				return nil, err
+				return Outcome{}, err
 			}
 			entry, err := calls.Void(ctx, key)
 			found.InvalidateOnError(err)
 			if err != nil {
-				return nil, err
+				return Outcome{}, err
 			}
 			if entry.Status != provider.Voided || entry.RefundedMinor < entry.AmountMinor {
-				return nil, fmt.Errorf("void is %q, %d of %d refunded: %w", entry.Status, entry.RefundedMinor, entry.AmountMinor, framework.ErrUndecided)
+				return Outcome{}, fmt.Errorf("void is %q, %d of %d refunded: %w", entry.Status, entry.RefundedMinor, entry.AmountMinor, framework.ErrUndecided)
 			}
-			return Voided{AmountMinor: entry.RefundedMinor, Reference: entry.Reference}, nil
+			return Outcome{Kind: Voided, AmountMinor: entry.RefundedMinor, Reference: entry.Reference}, nil
 		},
 	}
 }

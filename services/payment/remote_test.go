@@ -22,19 +22,19 @@ func TestAnswersOfProviders(t *testing.T) {
 	for name, test := range map[string]struct {
 		status int
 		body   string
-		final  payment.Outcome // nil: requested again
+		final  payment.Outcome // none: requested again
 	}{
-		"in progress":             {409, `{"title":"A request with this key is in progress"}`, nil},
-		"in progress, no body":    {409, ``, nil},
-		"in progress, other form": {409, `{"error":{"code":"idempotency_key_in_use"}}`, nil},
-		"locked":                  {423, ``, nil},
-		"too early":               {425, ``, nil},
-		"too many requests":       {429, ``, nil},
-		"unauthorized":            {401, ``, nil},
-		"broken":                  {500, ``, nil},
-		"key of another charge":   {409, `{"title":"Conflict","type":"` + provider.TypeOtherCharge + `"}`, payment.GivenUp{Code: "http_409"}},
-		"invalid":                 {422, ``, payment.GivenUp{Code: "http_422"}},
-		"no money":                {402, `{}`, payment.GivenUp{Code: "http_402"}},
+		"in progress":             {409, `{"title":"A request with this key is in progress"}`, none},
+		"in progress, no body":    {409, ``, none},
+		"in progress, other form": {409, `{"error":{"code":"idempotency_key_in_use"}}`, none},
+		"locked":                  {423, ``, none},
+		"too early":               {425, ``, none},
+		"too many requests":       {429, ``, none},
+		"unauthorized":            {401, ``, none},
+		"broken":                  {500, ``, none},
+		"key of another charge":   {409, `{"title":"Conflict","type":"` + provider.TypeOtherCharge + `"}`, payment.Outcome{Kind: payment.GivenUp, Code: "http_409"}},
+		"invalid":                 {422, ``, payment.Outcome{Kind: payment.GivenUp, Code: "http_422"}},
+		"no money":                {402, `{}`, payment.Outcome{Kind: payment.GivenUp, Code: "http_402"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			requested := 0
@@ -51,13 +51,13 @@ func TestAnswersOfProviders(t *testing.T) {
 			charge := func() (payment.Outcome, error) {
 				return remote.Charge(t.Context(), "1", payment.Request{AmountMinor: 500, Currency: "EUR"})
 			}
-			if outcome, err := charge(); outcome != test.final || (err == nil) != (test.final != nil) {
+			if outcome, err := charge(); outcome != test.final || (err == nil) != (test.final != none) {
 				t.Fatalf("outcome %#v, %v", outcome, err)
 			}
-			if test.final != nil {
+			if test.final != none {
 				return
 			}
-			if outcome, err := charge(); err != nil || outcome != (payment.Charged{AmountMinor: 500, Reference: "r"}) {
+			if outcome, err := charge(); err != nil || outcome != (payment.Outcome{Kind: payment.Charged, AmountMinor: 500, Reference: "r"}) {
 				t.Errorf("second request: %#v, %v", outcome, err)
 			}
 		})

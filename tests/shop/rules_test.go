@@ -413,20 +413,20 @@ func provide(random *rand.Rand, a *account, row payment.Request) payment.Outcome
 	switch {
 	case row.Void:
 		a.void, a.refunded = true, a.charged
-		return payment.Voided{AmountMinor: a.refunded, Reference: "r"}
+		return payment.Outcome{Kind: payment.Voided, AmountMinor: a.refunded, Reference: "r"}
 	case a.void:
-		return payment.Refused{Code: "voided"}
+		return payment.Outcome{Kind: payment.Refused, Code: "voided"}
 	case row.Method == "declined":
 		if random.IntN(2) == 0 {
 			a.charged = row.AmountMinor // it responds with a refusal, but charges
 		}
-		return payment.GivenUp{Code: "card_declined"}
+		return payment.Outcome{Kind: payment.GivenUp, Code: "card_declined"}
 	case a.charged == 0 && random.IntN(10) == 0:
 		a.charged = 1 + random.Int64N(2*row.AmountMinor)
 	case a.charged == 0:
 		a.charged = row.AmountMinor
 	}
-	return payment.Charged{AmountMinor: a.charged, Reference: "r"}
+	return payment.Outcome{Kind: payment.Charged, AmountMinor: a.charged, Reference: "r"}
 }
 
 // quiesce kills one instance of each service and lets the others finish.
