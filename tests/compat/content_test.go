@@ -248,10 +248,13 @@ func (n *nodes) describe() []string {
 	must(t, "starts", err)
 	end, err := c.EndOffsets(ctx, names...)
 	must(t, "ends", err)
-	for _, name := range names {
-		lines = append(lines, fmt.Sprintf("topic %s %s from %v to %v, set: %s", name, topics[name].ID, starts[name], end[name], strings.Join(set[name], " ")))
-	}
+	stored := end.Clone()
 	must(t, "read everything", c.Replay(ctx, client.ReplayRequest{From: starts, To: end, Visit: func(r client.Record) error {
+		// The shop's backfills append a record to each stored stream.
+		if cause, _ := r.Header("ce_causationid"); strings.HasPrefix(string(cause), "backfill:") {
+			stored[r.Topic][r.Partition]--
+			return nil
+		}
 		sum := sha256.New()
 		for _, h := range r.Headers {
 			fmt.Fprintf(sum, "%q=%q ", h.Name, h.Value)
@@ -261,6 +264,9 @@ func (n *nodes) describe() []string {
 			r.Topic, r.Partition, r.Offset, r.Time.UnixMilli(), r.Key == nil, r.Key, hex.EncodeToString(sum.Sum(nil)[:12])))
 		return nil
 	}}))
+	for _, name := range names {
+		lines = append(lines, fmt.Sprintf("topic %s %s from %v to %v, set: %s", name, topics[name].ID, starts[name], stored[name], strings.Join(set[name], " ")))
+	}
 	for _, group := range []string{"assigned", "joined"} {
 		offsets, err := admin.FetchOffsets(ctx, group)
 		must(t, "offsets of "+group, err)

@@ -36,10 +36,14 @@ func TestOldPayments(t *testing.T) {
 		t.Run(release, func(t *testing.T) {
 			s := open(t)
 			s.start(built, noTimeout)
-			s.awaitOutcomes(map[string]audit.Outcome{
+			want := map[string]audit.Outcome{
 				"done": audit.Shipped, "card": audit.Shipped, "silent": audit.Shipped, "pending": audit.Shipped,
 				"declined": audit.Declined, "cancelled": audit.Cancelled, "broken": audit.InFlight,
-			})
+			}
+			s.awaitOutcomes(want)
+			runProgram(t, s.program, append([]string{"cancel", "broken"}, s.flags()...)...)
+			want["broken"] = audit.Cancelled
+			s.awaitOutcomes(want)
 			s.verify()
 		})
 		// The timeout ends now if it counts from the placement. The other orders race with theirs, so they may end in any way.
