@@ -279,10 +279,10 @@ func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *I
 		if decision, err = d.decideWithKeys(ctx, d.keys, tx, in.StoredEvent, now); ctx.Err() != nil {
 			return decision, context.Cause(ctx) // The input is not to blame, so it must not be parked.
 		}
-	case d.DecideAt != nil:
-		decision, err = d.DecideAt(tx, in.StoredEvent, now)
+	case d.decideAt != nil:
+		decision, err = d.decideAt(tx, in.StoredEvent, now)
 	default:
-		decision = d.Decide(tx, in.StoredEvent)
+		decision = d.decide(tx, in.StoredEvent)
 	}
 	if err != nil {
 		return decision, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)

@@ -17,6 +17,7 @@ import (
 )
 
 // A Definition is what is particular to one service. Its functions are pure: no clock, no randomness, no I/O.
+// A program can write its own for a read model. Only that of an Entity decides.
 type Definition struct {
 	// Name is the service's name, such as event.Payment.
 	Name string
@@ -36,15 +37,6 @@ type Definition struct {
 	// Fold applies one event of Folds to the state. Events that this build cannot decode are parked and never passed to
 	// it. An event is parked as well if Fold returns an error or panics.
 	Fold func(tx *state.Tx, e event.StoredEvent) error
-	// Stream returns the stream of Topic that an input may lead to an append to, "" if the input is irrelevant.
-	Stream func(in event.StoredEvent) string
-	// Decide returns the decision on an input, given the state of that stream. It must not write to tx.
-	Decide func(tx *state.Tx, in event.StoredEvent) Decision
-	// Effects are the external calls.
-	Effects []Effect
-	// DecideAt is used instead of Decide if it is set. It also gets the time of the decision. An error
-	// has the effect of a panic in Decide: a command fails, and an input of a topic is parked.
-	DecideAt func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
 	// Erase removes all that Fold has derived from a stream, once any of its events were erased. Fold
 	// gets no later event of that stream. Without Erase the rows stay until the state is deleted, and
 	// differ from those of a rebuild. See also RefusalErased.
@@ -59,6 +51,15 @@ type Definition struct {
 	// dropped events. No other service may use it. Default: Name + "-checkpoints". The topic with
 	// the streams of the inputs has the same name, but ends in "-input-routes".
 	CheckpointTopic string
+
+	// streamOf returns the stream of Topic that an input may lead to an append to, "" if the input is irrelevant.
+	streamOf func(in event.StoredEvent) string
+	// decide returns the decision on an input, given the state of that stream. It must not write to tx.
+	decide func(tx *state.Tx, in event.StoredEvent) Decision
+	// decideAt is used instead of decide if it is set. It also gets the time of the decision. An error
+	// has the effect of a panic: a command fails, and an input of a topic is parked.
+	decideAt func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
+	effects  []Effect
 
 	sources  sources // the topics of On and Project, which need no Decoders
 	trusted  map[string]*trustedTopic
@@ -88,7 +89,7 @@ type Definition struct {
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used
-	// decideWithKeys is used instead of DecideAt if there are keys.
+	// decideWithKeys is used instead of decideAt if there are keys.
 	decideWithKeys func(ctx context.Context, keys *personal.Keys, tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
 }
 
@@ -111,7 +112,7 @@ func (d *Definition) decoder(topic string) (event.Decoder, bool) {
 	return decoder, true
 }
 
-// Validate reports the first topic whose events cannot be decoded, or the first limit that an effect cannot have.
+// Validate reports the first topic whose events cannot be decoded, or inputs on which nothing decides.
 func (d *Definition) Validate() error {
 	for _, topic := range slices.Concat(d.foldedTopics(), d.Inputs) {
 		decoder, known := d.decoder(topic)
@@ -125,10 +126,8 @@ func (d *Definition) Validate() error {
 			return fmt.Errorf("service %q does not know who writes topic %q: set Writer in Definition.Decoders", d.Name, topic)
 		}
 	}
-	for i := range d.Effects {
-		if e := &d.Effects[i]; e.GiveUpAfter != 0 && e.declared == nil {
-			return fmt.Errorf("service %q cannot give up the calls of effect %q, which have no stored start: declare them with NewCall", d.Name, e.Name)
-		}
+	if len(d.Inputs) > 0 && d.streamOf == nil {
+		return fmt.Errorf("service %q has inputs, but no reactions: declare it with NewEntity and On", d.Name)
 	}
 	return nil
 }

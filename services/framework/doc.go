@@ -22,7 +22,7 @@
 // # How a service works
 //
 // A service owns a topic, decides what to append to it when something happens elsewhere, and folds the topic into its
-// private state. An entity's declarations make a [Definition], which a service can also write itself. It has three pure functions:
+// private state. An entity's declarations make a [Definition], which has three pure functions:
 //
 //	input topics → Stream → Decide → append to the own topic, expecting a version
 //	                          ↑                                  ↓

@@ -169,10 +169,10 @@ func (c *Entity[S]) Definition() Definition {
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
 		StateVersion: c.version, Partitioned: []string{c.topic.Name}, divided: c.divided,
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.fold, isEntity: true, Stream: targetOf, Erase: c.erase,
+		Fold:     c.fold, isEntity: true, streamOf: targetOf, Erase: c.erase,
 		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), starts: c.starts, rules: c.rules,
 		declared: c.describe(), eventDecoders: c.decoders, firstNames: c.firstNames,
-		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
+		decideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
 		sources: c.sources, personal: c.personal, decideWithKeys: c.decide,

@@ -37,12 +37,12 @@ func isRemoval(e *event.StoredEvent) bool {
 	return ok
 }
 
-// streamFor is Definition.Stream, but skips removals.
+// streamFor is Definition.streamOf, but skips removals.
 func (d *Definition) streamFor(in event.StoredEvent) string {
 	if isRemoval(&in) {
 		return ""
 	}
-	return d.Stream(in)
+	return d.streamOf(in)
 }
 
 // endsStream reports whether an event of a folded topic is a removal after which its stream is no

@@ -96,7 +96,7 @@ func TestErasedStream(t *testing.T) {
 	On(follower, "notes", "added", nil, appendIt)
 	core, _ = foldNotes(t, follower.Definition())
 	for _, r := range []client.Record{erased, marker} {
-		if in, err := core.Input(&r); err != nil || core.definition.Stream(in.StoredEvent) != "" {
+		if in, err := core.Input(&r); err != nil || core.definition.streamOf(in.StoredEvent) != "" {
 			t.Errorf("the input is not skipped: %+v, %v", in, err)
 		}
 	}

@@ -21,7 +21,7 @@ func (c *Core) countForeignEvent(tx *state.Tx, r *client.Record) {
 
 // countForeignInput counts an input if it is foreign and the service has no use for it.
 func (c *Core) countForeignInput(r *client.Record, in event.StoredEvent) error {
-	if !in.Foreign || c.definition.Stream(in) != "" {
+	if !in.Foreign || c.definition.streamOf(in) != "" {
 		return nil
 	}
 	tx := c.database.Begin()

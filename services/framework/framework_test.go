@@ -61,8 +61,8 @@ func toy() Definition {
 			count.Put(tx, n+1, e.Stream)
 			return nil
 		},
-		Stream: func(in event.StoredEvent) string { return "s" },
-		Decide: func(tx *state.Tx, in event.StoredEvent) Decision {
+		streamOf: func(in event.StoredEvent) string { return "s" },
+		decide: func(tx *state.Tx, in event.StoredEvent) Decision {
 			if n, _ := count.Get(tx, "s"); n >= 3 {
 				return Reject("enough")
 			}

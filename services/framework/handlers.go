@@ -24,3 +24,6 @@ func (d *Definition) TimerNames() (names []string) {
 	}
 	return names
 }
+
+// Calls returns the effects of NewCall, for tests. A change to an element changes the definition.
+func (d *Definition) Calls() []Effect { return d.effects }

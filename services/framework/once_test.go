@@ -28,13 +28,13 @@ func hall() Definition {
 	return Definition{
 		Name: "hall", Topic: "hall", Inputs: []string{"desk"},
 		Decoders: map[string]event.Decoder{"hall": {Types: types}, "desk": {Writer: "desk", Types: types}},
-		Stream: func(in event.StoredEvent) string {
+		streamOf: func(in event.StoredEvent) string {
 			if in.Foreign {
 				return ""
 			}
 			return "s"
 		},
-		Decide: func(tx *state.Tx, in event.StoredEvent) Decision {
+		decide: func(tx *state.Tx, in event.StoredEvent) Decision {
 			taken, _ := takenSeats.Get(tx, "s")
 			switch after := taken + in.Data.(seatsMoved).N; {
 			case after > 5:
@@ -114,12 +114,12 @@ func (h hallInstance) batch(inputs ...Input) (described []string) {
 	}()
 	defer func() { cancel(); <-stopped }()
 	started := false
-	h.core.definition.Decide = func(tx *state.Tx, in event.StoredEvent) Decision {
+	h.core.definition.decide = func(tx *state.Tx, in event.StoredEvent) Decision {
 		if !started {
 			started = true
 			close(decided)
 		}
-		return hall().Decide(tx, in)
+		return hall().decide(tx, in)
 	}
 	var tasks []task
 	for _, in := range inputs {

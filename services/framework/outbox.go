@@ -56,7 +56,7 @@ func (o *outboxDeclarations[S]) addTo(d *Definition) {
 		if call.effect.GiveUpAfter > 0 && !call.handlesFailure {
 			mistake("call %q has GiveUpAfter, so it needs a handler that decides what happens then: declare one with OnFailure", call.name)
 		}
-		d.Effects = append(d.Effects, call.effect)
+		d.effects = append(d.effects, call.effect)
 	}
 	for _, t := range o.timers {
 		d.outboxTimers = append(d.outboxTimers, t.outboxName)

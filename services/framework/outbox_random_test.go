@@ -99,8 +99,8 @@ func TestRandomReleasesFindKeysThatDependOnTheRelease(t *testing.T) {
 	plant := func(r *gymRelease) {
 		salt := fmt.Sprint(r.weight)
 		r.change = func(d *Definition) {
-			call := d.Effects[0].Call
-			d.Effects[0].Call = func(ctx context.Context, intent Intent) (event.Event, error) {
+			call := d.effects[0].Call
+			d.effects[0].Call = func(ctx context.Context, intent Intent) (event.Event, error) {
 				intent.Cause.ID += salt
 				return call(ctx, intent)
 			}

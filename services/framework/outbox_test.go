@@ -226,7 +226,7 @@ func TestStartsKeepTheTraceOfTheirDecision(t *testing.T) {
 		g.must(g.log.Stream("gym", "a").Replay(g.t.Context(), client.StreamReplay{Current: true, Visit: fold}))
 		tx := core.database.Begin()
 		defer tx.Discard()
-		call, timer := core.definition.Effects[0].Pending(tx, "", 1)[0].Cause, slices.Collect(core.Timers(tx))[0]
+		call, timer := core.definition.effects[0].Pending(tx, "", 1)[0].Cause, slices.Collect(core.Timers(tx))[0]
 		if call.TraceParent != trace || call.Correlation != "command" || timer.TraceParent != trace || timer.Correlation != "command" {
 			g.t.Errorf("the call has the cause %+v, and the timer is %+v", call, timer)
 		}

@@ -118,9 +118,9 @@ func (d *Definition) WithKeys(keys *personal.Keys) Definition {
 	if !d.personal.used {
 		return bound
 	}
-	bound.keys, bound.Effects = keys, slices.Clone(d.Effects)
-	for i := range bound.Effects {
-		if effect := &bound.Effects[i]; effect.withKeys != nil {
+	bound.keys, bound.effects = keys, slices.Clone(d.effects)
+	for i := range bound.effects {
+		if effect := &bound.effects[i]; effect.withKeys != nil {
 			effect.Call = effect.withKeys(keys)
 		}
 	}

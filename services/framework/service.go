@@ -293,7 +293,7 @@ func (s *Service) command(ctx context.Context, in event.StoredEvent) (Result, er
 	if in.TraceParent == "" {
 		in.TraceParent = spans.TraceParent(ctx)
 	}
-	result, err := current.writer.command(ctx, s.definition.Stream(in), in)
+	result, err := current.writer.command(ctx, s.definition.streamOf(in), in)
 	if errors.Is(err, context.DeadlineExceeded) && current.writer.keyFailure.Load() != nil {
 		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
 	}

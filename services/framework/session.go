@@ -83,7 +83,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		Database: core.database, Names: core.timers, Horizon: horizon, Now: e.now, Owns: writer.owns, Fire: writer.fire,
 	})
 	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: loop}
-	for _, effect := range s.definition.Effects {
+	for _, effect := range s.definition.effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
 	member.backfills = &backfillLoop{env: e, queues: writer.queues}

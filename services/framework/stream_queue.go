@@ -123,7 +123,7 @@ func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in event
 // submitInitial submits the commands of Config.First.
 func (w *streamWriter) submitInitial(ctx context.Context, commands []event.StoredEvent) error {
 	for _, in := range commands {
-		result, err := w.submit(ctx, w.definition.Stream(in), in)
+		result, err := w.submit(ctx, w.definition.streamOf(in), in)
 		if result.Refusal != "" {
 			w.logger.Warn("start command rejected", "service", w.definition.Name, "type", in.Type, "reason", result.Refusal)
 		}

@@ -1,6 +1,7 @@
 package shop_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -332,7 +333,7 @@ func (w *world) decide(i *instance) bool {
 	for n := range min(len(remaining), 1+w.random.IntN(8)) {
 		in, err := i.core.Input(&remaining[n])
 		w.check(err)
-		s := i.definition.Stream(in.StoredEvent)
+		s := cmp.Or(i.core.Streams(&in)...)
 		if s != "" && stream != "" && s != stream {
 			break
 		}
@@ -387,7 +388,7 @@ func (w *world) call(i *instance) bool {
 		w.catchUp(i)
 	}
 	tx := i.core.Database().Begin()
-	intents := i.definition.Effects[0].Pending(tx, "", 100)
+	intents := i.definition.Calls()[0].Pending(tx, "", 100)
 	tx.Discard()
 	if len(intents) == 0 {
 		return false
@@ -399,7 +400,7 @@ func (w *world) call(i *instance) bool {
 	if w.provider[intent.Stream] == nil {
 		w.provider[intent.Stream] = &account{}
 	}
-	effect := i.definition.Effects[0]
+	effect := i.definition.Calls()[0]
 	outcome, err := effect.Call(w.t.Context(), intent)
 	w.check(err)
 	if w.random.IntN(7) == 0 {

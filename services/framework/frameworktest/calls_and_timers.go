@@ -40,8 +40,8 @@ func (w *World) callOut(s step) {
 // makeCalls sends the pending calls of all owners, and reports whether there were any.
 func (w *World) makeCalls() (called bool) {
 	for _, s := range w.active() {
-		for n := range s.owner.version.Effects {
-			effect := &s.owner.version.Effects[n]
+		for n := range s.owner.version.Calls() {
+			effect := &s.owner.version.Calls()[n]
 			for _, intent := range w.pending(s.owner, s.owner.core, effect) {
 				if s.dutyOf(intent.Stream) != s {
 					continue
@@ -191,8 +191,8 @@ func (w *World) isSet(i *instance, timer *framework.Input) (set bool) {
 // nextExpiry returns the earliest time at which a call is given up, or the zero time.
 func (w *World) nextExpiry() (next time.Time) {
 	for _, s := range w.active() {
-		for n := range s.owner.version.Effects {
-			effect := &s.owner.version.Effects[n]
+		for n := range s.owner.version.Calls() {
+			effect := &s.owner.version.Calls()[n]
 			if effect.GiveUpAfter == 0 {
 				continue
 			}

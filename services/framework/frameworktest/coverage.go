@@ -46,7 +46,7 @@ func declarationsOf(c framework.Component) (all []declaration) {
 		add(subscription, topic, types...)
 	}
 	add("Timer", "", d.TimerNames()...)
-	for _, effect := range d.Effects {
+	for _, effect := range d.Calls() {
 		add("Call", "", effect.Name)
 	}
 	return all

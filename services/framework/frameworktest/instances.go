@@ -98,13 +98,13 @@ func (w *World) startServices(seed uint64) {
 func (w *World) newVersion(c framework.Component, senders map[[2]string]any) *version {
 	d := c.Definition()
 	w.check(d.Validate())
-	for i, effect := range d.Effects {
+	for i, effect := range d.Calls() {
 		send := senders[[2]string{d.Name, effect.Name}]
 		if send == nil {
 			w.fail("a call has no stand-in: add StandIn(%q, %q, ...) to System.Calls", d.Name, effect.Name)
 		}
 		var err error
-		d.Effects[i], err = effect.WithSender(send)
+		d.Calls()[i], err = effect.WithSender(send)
 		w.check(err)
 	}
 	v := &version{Definition: d.WithKeys(w.keys), component: c, folds: d.Folds}

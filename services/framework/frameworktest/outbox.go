@@ -105,9 +105,9 @@ func (r *run) send(ctx context.Context, now time.Time, isChosen func(framework.I
 func (r *run) nextCalls() (next []answer) {
 	tx := r.core.Database().Begin()
 	defer tx.Discard() // The transactions of the step report an error again.
-	for i := range r.definition.Effects {
-		for _, intent := range r.definition.Effects[i].Pending(tx, "", math.MaxInt) {
-			next = append(next, answer{effect: &r.definition.Effects[i], intent: intent})
+	for i := range r.definition.Calls() {
+		for _, intent := range r.definition.Calls()[i].Pending(tx, "", math.MaxInt) {
+			next = append(next, answer{effect: &r.definition.Calls()[i], intent: intent})
 		}
 	}
 	return next
