@@ -18,6 +18,8 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
+const soldForOne = `{"Price":1}`
+
 // A till is a service with two partitions that appends one event for each record of the topic "sales".
 // The test assigns the partitions, so a partition's checkpoint stays outdated for as long as it needs.
 type till struct {
@@ -72,7 +74,7 @@ func (l *till) recreateAsCopy() (fill func()) {
 		found, err := writer.Partitions(ctx, "sales")
 		l.must(err)
 		p := found["sales"][0]
-		p.Add(&placed.Record{Offset: 5, Timestamp: time.Now().UnixMilli(), Key: []byte("k"), Value: []byte(`{"Price":1}`)})
+		p.Add(&placed.Record{Offset: 5, Timestamp: time.Now().UnixMilli(), Key: []byte("k"), Value: []byte(soldForOne)})
 		p.TrimTo(5)
 		l.must(writer.Flush(ctx, p))
 		l.sent = 6
@@ -136,7 +138,7 @@ func (l *till) expectMissed(logged string, from, to int) {
 // loseFirstInput checks that the directory "old" stops at the loss, and that a new one logs it and goes on.
 func (l *till) loseFirstInput() {
 	l.t.Helper()
-	l.send("{}")
+	l.send(soldForOne)
 	l.expireAll()
 	l.runTerm("old", client.ErrOutOfRange, 0, 1)
 	l.expectMissed(l.runTerm("new", nil, 0, 1), 0, 1)
@@ -145,26 +147,26 @@ func (l *till) loseFirstInput() {
 func TestExpiredInputs(t *testing.T) {
 	for name, test := range map[string]func(*till){
 		"a new directory takes over an expired checkpoint": func(l *till) {
-			l.send("{}")
+			l.send(soldForOne)
 			l.runTerm("old", nil, 0, 1)
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
-			l.send("{}", "{}", "{}", "{}")
+			l.send(soldForOne, soldForOne, soldForOne, soldForOne)
 			l.runTerm("old", client.ErrOutOfRange, 0, 1)
 			l.expectMissed(l.runTerm("new", nil, 0), 1, 2)
 			l.expectMissed(l.runTerm("new", nil, 0, 1), 1, 2)
 			l.expectEvents(5)
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			l.runTerm("new", client.ErrOutOfRange, 0, 1)
 		},
 		"another owner's expired parked input hides no loss": func(l *till) {
-			l.send("{}", "not JSON", "{}")
+			l.send(soldForOne, "not JSON", soldForOne)
 			l.runTerm("old", nil, 0, 1)
 			l.expireAll()
 			l.runTerm("new", nil, 0)
 			l.runTerm("new", nil, 0)
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			l.runTerm("new", client.ErrOutOfRange, 0)
 		},
@@ -173,16 +175,16 @@ func TestExpiredInputs(t *testing.T) {
 			l.loseFirstInput()
 		},
 		"the first inputs of an added partition": func(l *till) {
-			l.send("{}")
+			l.send(soldForOne)
 			l.runTerm("old", nil, 0, 1)
 			l.addPartition()
 			l.loseFirstInput()
 		},
 		"the first inputs after a start on an expired topic": func(l *till) {
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			l.runTerm("old", nil, 0)
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			l.runTerm("old", client.ErrOutOfRange, 0, 1)
 		},
@@ -214,12 +216,12 @@ func TestExpiredInputs(t *testing.T) {
 			l.runTerm("old", nil, 0, 1)
 			fill()
 			l.openCopy()
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			l.runTerm("old", client.ErrOutOfRange, 0, 1)
 		},
 		"a new service has missed nothing": func(l *till) {
-			l.send("{}")
+			l.send(soldForOne)
 			l.expireAll()
 			if logged := l.runTerm("a", nil, 0) + l.runTerm("a", nil, 0, 1) + l.runTerm("b", nil, 1); strings.Contains(logged, "expired") {
 				l.t.Error(logged)
@@ -247,9 +249,9 @@ func TestStepAfterRemoval(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				return errors.Join(err, l.instances[0].Load().stop())
 			}
-			l.send("{}")
+			l.send(soldForOne)
 			l.must(exit(false))
-			l.send("{}", "{}")
+			l.send(soldForOne, soldForOne)
 			l.expireAll()
 			if err := exit(true); err == nil || !strings.Contains(err.Error(), advice) {
 				l.t.Errorf("trusted: %t: the service exits with %v, want %q", isTrusted, err, advice)
