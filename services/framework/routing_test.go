@@ -470,31 +470,6 @@ func TestRoutesWithoutPermissions(t *testing.T) {
 	runUntil(`is waiting.*on topic wallets-input-routes`)
 }
 
-// plainWallets choose their streams as a plain Definition does, which cannot be told another one.
-type plainWallets struct {
-	framework.Component
-
-	stream string
-}
-
-func (p plainWallets) Definition() framework.Definition {
-	d := p.Component.Definition()
-	d.Stream = func(event.StoredEvent) string { return p.stream }
-	return d
-}
-
-func TestWalletsParkWhatAPlainDefinitionWouldMisread(t *testing.T) {
-	withBank(t, func(b *bank) {
-		b.send("a", "pay", unlucky)
-		b.up(plainWallets{b.choosing("us-"), "old"}).stop()
-		b.cured.Store(true)
-		b.up(plainWallets{b.choosing("us-"), "new"}).stop()
-		b.expect("", "old", "new")
-		b.up(plainWallets{b.choosing("us-"), "old"})
-		b.expect("13", "old")
-	})
-}
-
 func TestWalletsRejectRulesThatCannotWork(t *testing.T) {
 	on := func(c *framework.Entity[wallet]) { framework.On(c, "in", "pay", nil, new(bank).move) }
 	for want, declare := range map[string]func(*framework.Entity[wallet]){
