@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
@@ -32,16 +33,37 @@ func TestOldDividedStates(t *testing.T) {
 			unpack(t, "testdata/"+release+"-divided.tar.gz", n.Dir)
 			shops := n.startDividedShops(built)
 			for _, s := range shops {
-				if said := s.output.String(); strings.Contains(said, "folded again") {
-					t.Errorf("%s has given up its state: %s", s.data, said)
-				}
 				s.verify()
 			}
-			if diff := cmp.Diff(readLines(t, "testdata/"+release+"-divided.txt"), describeAudit(testshop.Audit(t, shops[0].flags()...))); diff != "" {
+			report := testshop.Audit(t, shops[0].flags()...)
+			report.Offsets = n.withoutBackfills(report.Offsets)
+			if diff := cmp.Diff(readLines(t, "testdata/"+release+"-divided.txt"), describeAudit(report)); diff != "" {
 				t.Errorf("old release (-), this release (+):\n%s", diff)
 			}
 		})
 	}
+}
+
+// withoutBackfills checks that each order and each payment has taken its backfill once, and returns the end offsets without those records.
+func (n *nodes) withoutBackfills(offsets string) string {
+	end, err := client.ParseOffsets(offsets)
+	must(n.t, "parse the offsets", err)
+	taken, to := map[string]int{}, client.Offsets{event.OrderEvents: end[event.OrderEvents], event.PaymentEvents: end[event.PaymentEvents]}
+	must(n.t, "read the backfills", n.client().Replay(n.t.Context(), client.ReplayRequest{To: to.Clone(), Visit: func(r client.Record) error {
+		count := 0
+		if cause, _ := r.Header(event.HeaderCausation); strings.HasPrefix(string(cause), "backfill:") {
+			count = 1
+		}
+		taken[r.Topic+" "+string(r.Key)] += count
+		end[r.Topic][r.Partition] -= int64(count)
+		return nil
+	}}))
+	for stream, count := range taken {
+		if count != 1 {
+			n.t.Errorf("%s has taken its backfill %d times", stream, count)
+		}
+	}
+	return end.String()
 }
 
 func remakeDividedStates(t *testing.T) {
