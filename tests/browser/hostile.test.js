@@ -67,7 +67,7 @@ test('what is typed into forms', async (t) => {
   const tab = await open(t);
   await tab.visit('topics');
   await tab.logIn(markup, 'guess');
-  await assertHarmless(tab, 'credentials');
+  await assertHarmless(tab, 'the password is wrong');
   await tab.logIn('admin');
   for (const text of [hostile, huge]) {
     await tab.visit('topics');
@@ -93,7 +93,7 @@ test('what is typed into forms', async (t) => {
     await tab.fill({ 'Filter configs': '' });
     await tab.press('Edit max.message.bytes');
     await tab.fill({ Value: text });
-    await tab.press('Save');
+    if (text === huge) await tab.press('Save'); // The preview rejects a shorter one.
     await assertHarmless(tab, 'Invalid config');
   }
   const { records } = await cluster.api('GET', '/topics/typed/records');

@@ -15,6 +15,9 @@ import { badge, field, notice } from './widgets.js';
 /** @import { Loss, Setting, Topic } from './types.js' */
 /** @import { Column } from './widgets.js' */
 
+// A longer value is no limit or policy, and might not fit into a URL.
+const maxLimitLength = 1000;
+
 /**
  * Returns a number of milliseconds or bytes in units for people, or '' for any other value.
  * @param {string} name
@@ -94,13 +97,14 @@ function editConfig({ name, partitions }, setting) {
  * @param {AbortSignal} signal
  */
 async function warningsOf(topic, query, signal) {
+  if ((query.value ?? '').length > maxLimitLength) return [];
   try {
     /** @type {{ losses: Loss[] }} */
     const { losses } = await get(`${path`/topics/${topic}/losses`}?${new URLSearchParams(query)}`, {}, signal);
     return losses.map(lossNotice);
   } catch (error) {
     // A count that fails must not block the change, nor pass for zero.
-    if (!(error instanceof Problem && (error.temporary || error.status === 431))) throw error;
+    if (!(error instanceof Problem && error.temporary)) throw error;
     return [notice('warn', 'The records that this may delete could not be counted.', shorten(error.message || error.title, 300))];
   }
 }

@@ -45,10 +45,16 @@ export function messagesTab(page, topic) {
   const live = button('Live tail', () => setLive(!page.parameter('live')));
 
   /** @param {boolean} on */
-  function setLive(on) {
+  function showLive(on) {
     page.remember('live', on ? 'on' : '');
     live.setAttribute('aria-pressed', String(on));
-    if (on) void feed.follow().then((failed) => failed && setLive(false));
+  }
+
+  /** @param {boolean} on */
+  function setLive(on) {
+    showLive(on);
+    // Stopping a tail that has failed would remove its error from the page.
+    if (on) void feed.follow().then((failed) => failed && showLive(false));
     else feed.stopFollowing();
   }
 
