@@ -88,5 +88,5 @@ func (e Effect) Input(intent Intent, outcome event.Event) Input {
 		}
 	}
 	in.Stream, in.Type, in.Data = intent.Stream, outcome.EventType(), outcome
-	return Input{StoredEvent: in, Outcome: e.declared == nil}
+	return Input{StoredEvent: in}
 }

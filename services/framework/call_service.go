@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/calls"
-	"github.com/stela-db/stela/services/state"
 )
-
-// effectPage is the number of a plain Effect's intents that are read at once.
-const effectPage = 256
 
 // A callService is the calls.Service of one effect.
 type callService struct {
@@ -29,7 +26,7 @@ func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effe
 	effect = effect.withDefaults()
 	return calls.NewWorker(calls.Config{
 		Name: effect.Name, Concurrency: effect.Concurrency, Rate: effect.Rate, Failures: effect.Failures,
-		Timeout: effect.Timeout, Cooldown: effect.Cooldown, GiveUpAfter: effect.GiveUpAfter, IsPlain: effect.declared == nil, Now: e.now,
+		Timeout: effect.Timeout, Cooldown: effect.Cooldown, GiveUpAfter: effect.GiveUpAfter, Now: e.now,
 	}, &callService{env: e, term: current, queues: queues, effect: effect})
 }
 
@@ -37,30 +34,16 @@ func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effe
 func (s *callService) Read(streams []string, visit func(*calls.Call)) error {
 	tx := s.core.Database().Begin()
 	defer tx.Discard()
-	found := func(call calls.Call) {
+	declared, chosen := s.effect.declared, slices.Values(streams)
+	if streams == nil {
+		chosen = calls.Streams(tx, declared.stored())
+	}
+	for stream := range chosen {
+		call := declared.next(tx, stream)
 		if call.Pending > 0 {
-			call.Holder = s.holderOf(call.Stream)
+			call.Holder = s.holderOf(stream)
 		}
 		visit(&call)
-	}
-	switch declared := s.effect.declared; {
-	case streams != nil:
-		for _, stream := range streams {
-			found(s.effect.next(tx, stream))
-		}
-	case declared != nil:
-		for stream := range calls.Streams(tx, declared.stored()) {
-			found(declared.next(tx, stream))
-		}
-	default:
-		for after, more := "", true; more; {
-			page := s.effect.Pending(tx, after, effectPage)
-			for i := range page {
-				after = page[i].Stream
-				found(page[i].call())
-			}
-			more = len(page) >= effectPage
-		}
 	}
 	return tx.Err()
 }
@@ -156,37 +139,4 @@ func (e Effect) withDefaults() Effect {
 
 func intentOf(call *calls.Call) Intent {
 	return Intent{Stream: call.Stream, Cause: call.Cause, Row: call.Request, isSettled: call.Note.IsSettled()}
-}
-
-// call returns the intent of a plain Effect as a worker sees it.
-func (i *Intent) call() calls.Call {
-	return calls.Call{Stream: i.Stream, Pending: 1, Cause: i.Cause, Request: i.Row}
-}
-
-// next returns the calls of one stream.
-func (e *Effect) next(tx *state.Tx, stream string) calls.Call {
-	if e.declared != nil {
-		return e.declared.next(tx, stream)
-	}
-	for after := shortlyBefore(stream); ; {
-		page := e.Pending(tx, after, 1)
-		for i := range page {
-			if page[i].Stream == stream {
-				return page[i].call()
-			}
-		}
-		if len(page) == 0 || page[len(page)-1].Stream <= after || page[len(page)-1].Stream > stream {
-			return calls.Call{Stream: stream}
-		}
-		after = page[len(page)-1].Stream
-	}
-}
-
-// shortlyBefore returns a key below stream such that no UTF-8 text sorts between the two.
-func shortlyBefore(stream string) string {
-	last := len(stream) - 1
-	if last < 0 || stream[last] == 0 {
-		return stream[:max(last, 0)]
-	}
-	return stream[:last] + string([]byte{stream[last] - 1, 0xff})
 }

@@ -211,7 +211,7 @@ type Effect struct {
 	// Cooldown is the time between retries while the circuit breaker is open. Default 100 ms.
 	Cooldown time.Duration
 
-	// declared is nil unless the effect is that of a NewCall. Each of its calls has an id of its own, so an outcome is an ordinary input.
+	// declared is the NewCall whose effect this is.
 	declared *outboxName
 	// withKeys returns a Call that decrypts its request with the keys.
 	withKeys   func(*personal.Keys) func(context.Context, Intent) (event.Event, error)

@@ -2,6 +2,7 @@ package framework_test
 
 import (
 	"errors"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,7 +38,7 @@ func (f *fleet) startOrRefusal() string {
 }
 
 func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
-	const short, unknown = "at least 2 events, and now has 0", "may lack the last ones"
+	const short, unknown = "at least %d events, and now has 0", "may lack the last ones"
 	decide := func(f *fleet) { f.ask(1); time.Sleep(jobCallTime / 2) }
 	for name, test := range map[string]struct {
 		end     func(f *fleet, a, b *jobInstance)
@@ -54,14 +55,18 @@ func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
 				a, b := f.start(), f.start()
 				time.Sleep(15500 * time.Millisecond) // This is between two checkpoints.
 				test.end(f, a, b)
+				// The stop finishes the job's call if that instance happens to own the stream.
+				end, err := f.log.EndOffsets(t.Context(), f.jobs().Topics()[0].Name)
+				succeed(t, err)
+				counted := strings.NewReplacer("%d", strconv.FormatInt(end.Events(), 10)).Replace
 				f.replaceOwnTopic(func() { time.Sleep(5 * time.Second); a.stop(); b.stop() })
 				got := f.startOrRefusal()
-				if !strings.Contains(got, test.refusal) {
+				if !strings.Contains(got, counted(test.refusal)) {
 					t.Fatalf("got the refusal %q, want %q", got, test.refusal)
 				}
 				if test.refusal == unknown {
 					f.confirmLength(got)
-				} else if err := f.confirmRestore(); err == nil || !strings.Contains(err.Error(), short) {
+				} else if err := f.confirmRestore(); err == nil || !strings.Contains(err.Error(), counted(short)) {
 					t.Errorf("confirming a topic that is too short: %v", err)
 				}
 			})

@@ -11,21 +11,13 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 )
 
-// storedName returns the name that the calls of a framework.NewCall have in the log, and "" for a plain effect.
-func storedName(d *framework.Definition, effect *framework.Effect) string {
-	return d.StoredEffects()[deploy.Call.Effect(effect.Name)]
-}
-
-// storedCall returns the start and the note of a call. For a plain effect, the result does not exist.
+// storedCall returns the start and the note of a call.
 func storedCall(core *framework.Core, d *framework.Definition, effect *framework.Effect, intent framework.Intent) calls.Call {
-	name := storedName(d, effect)
-	if name == "" {
-		return calls.Call{}
-	}
+	name := d.StoredEffects()[deploy.Call.Effect(effect.Name)]
 	tx := core.Database().Begin()
 	defer tx.Discard() // The transaction of the decision reports an error again.
 	stream, key := intent.Stream, intent.Cause.ID
-	return calls.Call{Pending: 1, Started: outbox.ProgressOf(tx, stream, key).Started, Note: outbox.NoteOf(tx, name, stream, key)}
+	return calls.Call{Started: outbox.ProgressOf(tx, stream, key).Started, Note: outbox.NoteOf(tx, name, stream, key)}
 }
 
 // deadlineOf returns when a call is given up, or the zero time for never.
@@ -43,7 +35,7 @@ func attempt(ctx context.Context, effect *framework.Effect, intent framework.Int
 		return report, nil
 	}
 	outcome, err := effect.Call(ctx, intent)
-	if report.Cause, report.Err = calls.CauseOf(err), err; report.Cause != "" && call.Exists() {
+	if report.Cause, report.Err = calls.CauseOf(err), err; report.Cause != "" {
 		return report, nil
 	}
 	return outcome, err

@@ -119,9 +119,6 @@ func (r *run) isInFlight(intent framework.Intent) bool {
 
 // report stores a note, as a worker does.
 func (r *run) report(a answer, report *calls.Report) error {
-	if storedName(&r.definition, a.effect) == "" {
-		return nil
-	}
 	return r.submit(a.effect.Input(a.intent, report), report.At)
 }
 

@@ -52,7 +52,7 @@ func (s *step) attempt(ctx context.Context, wasOutage bool) {
 		s.item.hung++
 	}
 	switch cause := CauseOf(err); {
-	case ctx.Err() != nil || s.config.IsPlain:
+	case ctx.Err() != nil:
 	case cause != "":
 		s.giveUp(cause, s.item.attempts > 1 || errors.Is(err, context.DeadlineExceeded))
 		return
@@ -101,9 +101,7 @@ func (s *step) send(ctx context.Context) (event.Event, error) {
 func (w *Worker) respondLate(late *response) {
 	if _, err := w.service.Decide(late.call, late.value); err != nil {
 		w.backlog.keep(late)
-		if !w.config.IsPlain {
-			_, _ = w.service.Decide(late.call, &Report{State: outbox.Responded, At: w.now(), HandlerErr: err, Response: late.value}) // The item tries again.
-		}
+		_, _ = w.service.Decide(late.call, &Report{State: outbox.Responded, At: w.now(), HandlerErr: err, Response: late.value}) // The item tries again.
 	}
 }
 
@@ -128,7 +126,7 @@ func (s *step) conclude() {
 func (s *step) decide(outcome event.Event) {
 	wrote, err := s.service.Decide(s.call, outcome)
 	if err == nil {
-		// A decision that writes nothing was overtaken by another event. If a plain call is still pending, it is made after a pause.
+		// A decision that writes nothing was overtaken. The pause keeps the worker from spinning until the state shows that.
 		needsRetry := !wrote && s.item.unkept == nil
 		s.item.retry = s.item.retry.after(s.now())
 		s.end(needsRetry)
@@ -139,9 +137,7 @@ func (s *step) decide(outcome event.Event) {
 	if _, isKept := outcome.(Kept); !isKept {
 		s.item.unkept, report.State, report.Response = &response{s.call, outcome}, outbox.Responded, outcome
 	}
-	if !s.config.IsPlain {
-		s.reportRarely(report)
-	}
+	s.reportRarely(report)
 	s.end(true)
 }
 

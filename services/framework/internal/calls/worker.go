@@ -25,9 +25,7 @@ type Config struct {
 	Name                           string
 	Concurrency, Rate, Failures    int
 	Timeout, Cooldown, GiveUpAfter time.Duration
-	// IsPlain says that the calls are not those of an outbox. They have no notes, and any event may start one in any stream.
-	IsPlain bool
-	Now     func() time.Time
+	Now                            func() time.Time
 }
 
 // A Worker makes the pending calls of one name. Its methods may be called concurrently.
@@ -167,11 +165,7 @@ func (w *Worker) findCalls() error {
 	for stream := range gone {
 		w.backlog.update(&Call{Stream: stream}, false, now)
 	}
-	pause := scanPeriod
-	if w.config.IsPlain { // Only a scan finds all such calls. The scans get at most 2 % of the time.
-		pause = min(pause, max(minBackoff, 50*time.Since(started)))
-	}
-	w.nextScan = started.Add(pause)
+	w.nextScan = started.Add(scanPeriod)
 	return err
 }
 

@@ -17,9 +17,9 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
-var defaults = Config{Concurrency: 16, Timeout: 5 * time.Second, Failures: 5, Cooldown: 100 * time.Millisecond, IsPlain: true, Now: time.Now}
+var defaults = Config{Concurrency: 16, Timeout: 5 * time.Second, Failures: 5, Cooldown: 100 * time.Millisecond, Now: time.Now}
 
-// A toy is a Service with one plain call in each stream, which exists from its time in arrive on.
+// A toy is a Service with one call in each stream, which exists from its time in arrive on.
 type toy struct {
 	send    func(ctx context.Context, stream string) error
 	decided func(stream string)
@@ -52,7 +52,10 @@ func (s *toy) Send(ctx context.Context, call *Call) (event.Event, error) {
 
 func (*toy) Failed(*Call, error) {}
 
-func (s *toy) Decide(call *Call, _ event.Event) (bool, error) {
+func (s *toy) Decide(call *Call, outcome event.Event) (bool, error) {
+	if _, isReport := outcome.(*Report); isReport {
+		return true, nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = slices.DeleteFunc(s.pending, func(p string) bool { return p == call.Stream })
@@ -79,7 +82,11 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 				cancel()
 			}
 		}
-		if err := NewWorker(config, s).Run(ctx); err != nil {
+		w := NewWorker(config, s)
+		for stream, after := range arrive {
+			defer time.AfterFunc(after, func() { w.Touch([]string{stream}) }).Stop()
+		}
+		if err := w.Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})
