@@ -129,7 +129,7 @@ func (p *Probe) Add(count int64, stream string) {
 func (p *Probe) Matches(value func() any, isReadable bool) bool {
 	found := func(member string) bool { found, _ := lookUp(value(), pathOf(member)); return found }
 	missing := func(member string) bool { _, missing := lookUp(value(), pathOf(member)); return missing }
-	return (!p.Unreadable || !isReadable) && (len(p.has) == 0 || slices.ContainsFunc(p.has, found)) && (len(p.lacks) == 0 || slices.ContainsFunc(p.lacks, missing))
+	return p.Fact == 0 && (!p.Unreadable || !isReadable) && (len(p.has) == 0 || slices.ContainsFunc(p.has, found)) && (len(p.lacks) == 0 || slices.ContainsFunc(p.lacks, missing))
 }
 
 // add leaves out a finding that another past release has already led to.
