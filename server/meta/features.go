@@ -98,8 +98,8 @@ const (
 	ErasedRecords Feature = 10
 	// ComparedRetries says that every leader compares the type and data of a repeated append, so a forwarding node need not.
 	ComparedRetries Feature = 10
-	// SchemaPlaceholders lets the registry add placeholders to Protobuf schemas. Earlier releases would take those for other schemas.
-	SchemaPlaceholders Feature = 10
+	// SchemaSpacers lets the registry add spacers to Protobuf schemas. Earlier releases would take those for other schemas.
+	SchemaSpacers Feature = 10
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

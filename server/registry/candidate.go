@@ -97,7 +97,7 @@ func (c *candidate) skipsMaps() bool { return c.request.flag("normalize") && !c.
 // makePortable gives a parsed candidate the text in which all clients find the same message indexes.
 func (c *candidate) makePortable() (err error) {
 	text := c.parsed.Portable()
-	if text == c.Text || c.skipsMaps() && c.parsed.Fingerprint().IsAmbiguous() || !c.registry.config.Log.AllowsPlaceholders() {
+	if text == c.Text || c.skipsMaps() && c.parsed.Fingerprint().IsAmbiguous() || !c.registry.config.Log.AllowsSpacers() {
 		return nil
 	}
 	c.Text = text
@@ -115,7 +115,7 @@ func (c *candidate) clarifies(v *version) bool {
 		return false
 	}
 	mode, _ := c.registry.checkWritable(c.state, v.subject)
-	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && c.registry.config.Log.AllowsPlaceholders()
+	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && c.registry.config.Log.AllowsSpacers()
 }
 
 // alike returns the versions of all subjects that may have the parsed candidate's schema and references. It spares

@@ -73,7 +73,7 @@ func TestFlawsBarOnlyNewSchemas(t *testing.T) {
 
 func TestIndexesOfNestedMessages(t *testing.T) {
 	const start, labels, paid = `syntax = "proto3"; message E { `, "map<string, string> labels = 1; ", "message Paid {} "
-	const mapFirst, mapLast, placeholder = start + labels + paid + "}", start + paid + labels + "}", "message LabelsEntry_ {}"
+	const mapFirst, mapLast, spacer = start + labels + paid + "}", start + paid + labels + "}", "message LabelsEntry_ {}"
 	descriptor := descriptorOf(t, mapFirst)
 	log := &memoryLog{isMixed: true}
 	n := newNode(t, log)
@@ -89,10 +89,10 @@ func TestIndexesOfNestedMessages(t *testing.T) {
 		// Generated code gets a version that Java reads correctly.
 		step{"POST /subjects/old/versions", with(descriptor, protobuf), `"version":2,"schemaType":"PROTOBUF","schema":"` + descriptor},
 		step{"POST /subjects/old/versions", with(descriptor, protobuf), `"version":2,`},
-		step{"GET /subjects/old/versions/2/schema", "", placeholder},
+		step{"GET /subjects/old/versions/2/schema", "", spacer},
 		step{"GET /subjects/old/versions/2?format=serialized", "", descriptor},
 		step{"GET /schemas/ids/1/schema", "", mapFirst},
-		step{"POST /subjects/new/versions", with(mapFirst, protobuf), placeholder},
+		step{"POST /subjects/new/versions", with(mapFirst, protobuf), spacer},
 		step{"POST /subjects/new/versions", with(mapFirst, protobuf), `"version":1,`},
 		// Java prints the fields first. The descriptor of that text has other indexes.
 		step{"POST /subjects/last/versions", with(mapLast, protobuf), paid + labels},

@@ -33,7 +33,7 @@ type memoryLog struct {
 
 func (l *memoryLog) CheckOn(context.Context) error { return nil }
 func (l *memoryLog) WhyClosed() string             { return l.closed }
-func (l *memoryLog) AllowsPlaceholders() bool      { return !l.isMixed }
+func (l *memoryLog) AllowsSpacers() bool           { return !l.isMixed }
 func (l *memoryLog) Lineage() history.Lineage      { return l.lineage }
 
 func (l *memoryLog) Applied() (record.TopicID, record.Offset, error) {

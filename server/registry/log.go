@@ -32,8 +32,8 @@ type Log interface {
 	WhyClosed() string
 	// Lineage returns the restores and recoveries of the cluster.
 	Lineage() history.Lineage
-	// AllowsPlaceholders reports whether every node recognizes the portable text of a Protobuf schema.
-	AllowsPlaceholders() bool
+	// AllowsSpacers reports whether every node recognizes the portable text of a Protobuf schema.
+	AllowsSpacers() bool
 }
 
 // ErrCreated says that Log.Append has created the topic, and has to be called again.
@@ -174,6 +174,6 @@ func (l brokerLog) WhyClosed() string {
 
 func (l brokerLog) Lineage() history.Lineage { return l.broker.View().Lineage() }
 
-func (l brokerLog) AllowsPlaceholders() bool {
-	return l.broker.View().Supports(meta.SchemaPlaceholders)
+func (l brokerLog) AllowsSpacers() bool {
+	return l.broker.View().Supports(meta.SchemaSpacers)
 }

@@ -46,7 +46,7 @@ func (p *protobufCheck) requireMessages(messages protoreflect.MessageDescriptors
 	for i := 0; i < messages.Len() && p.spend(1); i++ {
 		written := messages.Get(i)
 		switch read := p.reader.messages[written.FullName()]; {
-		case written.IsMapEntry(), isPlaceholder(written):
+		case written.IsMapEntry(), isSpacer(written):
 		case read == nil:
 			p.enter(string(written.FullName()))
 			p.reject("the reader lacks this message of the writer")

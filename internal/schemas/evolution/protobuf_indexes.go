@@ -16,11 +16,11 @@ import (
 // each map and each group, which generated code counts. Confluent's Java client counts the messages that the text declares.
 //
 // Both agree if no implicit message precedes a declared one. A text can always be written like that: its messages move
-// to the top of their parent, and an empty placeholder takes the index of each implicit message among them. Spelling
+// to the top of their parent, and an empty spacer takes the index of each implicit message among them. Spelling
 // out the entries of the maps would do for Java, but protoc and the clients for Go reject such a text.
 
-// placeholderSuffix follows the name of an implicit message in that of its placeholder.
-const placeholderSuffix = "_"
+// spacerSuffix follows the name of an implicit message in that of its spacer.
+const spacerSuffix = "_"
 
 type messageProto = descriptorpb.DescriptorProto
 
@@ -40,12 +40,12 @@ func implicitMessages(parent *messageProto) map[string]*messageProto {
 	return implicit
 }
 
-// withoutPlaceholders returns a message's nested messages, with each implicit one at the index of its placeholder.
-func withoutPlaceholders(parent *messageProto) []*messageProto {
+// withoutSpacers returns a message's nested messages, with each implicit one at the index of its spacer.
+func withoutSpacers(parent *messageProto) []*messageProto {
 	implicit, list := implicitMessages(parent), slices.Clone(parent.GetNestedType())
 	moved := map[*messageProto]int{}
 	for i, nested := range list {
-		name, hasSuffix := strings.CutSuffix(nested.GetName(), placeholderSuffix)
+		name, hasSuffix := strings.CutSuffix(nested.GetName(), spacerSuffix)
 		if original := implicit[name]; hasSuffix && original != nil && len(nested.GetField())+len(nested.GetNestedType())+len(nested.GetEnumType()) == 0 {
 			list[i], moved[original] = original, i
 		}
@@ -59,9 +59,9 @@ func withoutPlaceholders(parent *messageProto) []*messageProto {
 	return kept
 }
 
-// isPlaceholder reports whether a message only keeps the indexes of later ones, so that no record has its type.
-func isPlaceholder(message protoreflect.MessageDescriptor) bool {
-	name, hasSuffix := strings.CutSuffix(string(message.Name()), placeholderSuffix)
+// isSpacer reports whether a message only keeps the indexes of later ones, so that no record has its type.
+func isSpacer(message protoreflect.MessageDescriptor) bool {
+	name, hasSuffix := strings.CutSuffix(string(message.Name()), spacerSuffix)
 	parent, isNested := message.Parent().(protoreflect.MessageDescriptor)
 	return hasSuffix && isNested && message.Fields().Len()+message.Messages().Len() == 0 && parent.Messages().ByName(protoreflect.Name(name)) != nil
 }
@@ -70,7 +70,7 @@ func isPlaceholder(message protoreflect.MessageDescriptor) bool {
 type indexer struct {
 	text               string
 	parsed             parser.Result // of text, and not linked
-	compiled, declared []int         // the indexes of all but the implicit messages and the placeholders, in their order
+	compiled, declared []int         // the indexes of all but the implicit messages and the spacers, in their order
 }
 
 // An edit replaces a part of the text.
@@ -85,7 +85,7 @@ func digestOf(indexes []int) uint64 {
 	return digest.Sum64()
 }
 
-// file returns the portable text. It also removes the placeholders from the linked file.
+// file returns the portable text. It also removes the spacers from the linked file.
 func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
 	var edits []edit
 	for i, message := range linked.GetMessageType() {
@@ -96,7 +96,7 @@ func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
 
 // message returns the edit that gives a declared message its portable text.
 func (x *indexer) message(linked, unlinked *messageProto) edit {
-	implicit, order := implicitMessages(linked), withoutPlaceholders(linked)
+	implicit, order := implicitMessages(linked), withoutSpacers(linked)
 	indexes := make(map[*messageProto]int, len(order))
 	for i, nested := range order {
 		indexes[nested] = i
@@ -112,7 +112,7 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 			edits = append(edits, x.keep(node))
 		case !isDeclared || implicit[nested.GetName()] != nil:
 			followsImplicit = true
-			texts[index] = fmt.Sprintf("message %s%s {} /* keeps the indexes below, which records use */", nested.GetName(), placeholderSuffix)
+			texts[index] = fmt.Sprintf("message %s%s {} /* keeps the indexes below, which records use */", nested.GetName(), spacerSuffix)
 		default:
 			x.compiled, x.declared = append(x.compiled, index), append(x.declared, declared)
 			edits = append(edits, x.message(nested, source))
