@@ -36,7 +36,7 @@ func (s *session) keptAcrossBuilds() string {
 	case d.StateVersion != 0:
 		return fmt.Sprintf("the state is kept across builds, until SetStateVersion changes from %d", d.StateVersion)
 	case s.core.otherBuild && s.ready.Load():
-		return "the state is kept across builds, because the log no longer has all its events"
+		return "the state is kept across builds, because the log does not keep all its events"
 	}
 	return ""
 }

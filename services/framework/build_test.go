@@ -146,17 +146,27 @@ func TestStateStaysIfTheLogCannotRebuildIt(t *testing.T) {
 			}
 			first, next := kiosk{build: "1", factor: 1, version: version, onlyReads: true}, kiosk{build: "2", factor: 2, onlyReads: true}
 			h.must(h.deploy(0, first.release(), false))
+			if version == 0 {
+				setPolicy := func(policy string) {
+					_, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: &policy}}, "kiosks")
+					h.must(err)
+				}
+				setPolicy("compact")
+				h.expectKioskPlan(next, "takings keeps its state across builds")
+				h.expectKiosk(next, 7, "the log does not keep")
+				setPolicy("delete")
+			}
 			deleted, err := admin.DeleteRecords(ctx, kadm.Offsets{"kiosks": {0: {Topic: "kiosks", At: 1}}})
 			h.must(errors.Join(err, deleted.Error()))
 
-			h.expectKioskPlan(next, "takings keeps its state across builds, because the log no longer has all its events")
-			h.expectKiosk(next, 7, "the log no longer has")
-			h.expectKiosk(next, 7, "the log no longer has")
+			h.expectKioskPlan(next, "takings keeps its state across builds, because the log does not keep all its events")
+			h.expectKiosk(next, 7, "the log does not keep")
+			h.expectKiosk(next, 7, "the log does not keep")
 			h.expectKiosk(first, 7, "kept across builds")
 			if err := h.deploy(0, kiosk{build: "3", version: 2, onlyReads: true}.release(), true); err == nil {
 				h.t.Error("a release with another version has started")
 			}
-			h.expectKiosk(next, 7, "the log no longer has")
+			h.expectKiosk(next, 7, "the log does not keep")
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
@@ -148,8 +149,14 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 				d.Name, database.Path(), topic, d.Topic)
 		}
 	}
+	isWhole := start.Events() == 0
+	if isWhole && fits { // Rows that are still readable are worth more than a fold of what compaction has left.
+		if isWhole, err = s.isUncompacted(ctx); err != nil {
+			return err
+		}
+	}
 	switch {
-	case start.Events() == 0:
+	case isWhole:
 		s.logger.Info("another build has folded the state, so it is folded again from the log", "service", d.Name)
 		tx.Discard()
 		if database.Version() != d.StateVersion {
@@ -157,7 +164,7 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 		}
 		return errors.Join(errRefold, database.RemoveCopies(), database.Discard())
 	case fits:
-		s.logger.Warn("the log no longer has all events, so the state of another build is kept", "service", d.Name)
+		s.logger.Warn("the log may have lost events, so the state of another build is kept", "service", d.Name)
 		return keep()
 	case s.core.hasOtherVersion():
 		return fmt.Errorf("%s: the state has version %d, and cannot be folded again without the oldest events (the log starts at %s): remove SetStateVersion", d.Name, database.Version(), start)
@@ -172,4 +179,21 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 		return errors.Join(tx.Commit(), s.core.recoverParked())
 	}
 	return fmt.Errorf("%s: the state's types have changed, but it cannot be folded again without the oldest events (the log starts at %s): keep the types of the previous version", d.Name, start)
+}
+
+// isUncompacted reports whether no topic of a read model is known to be compacted. An entity's topic is an event store.
+func (s *localStore) isUncompacted(ctx context.Context) (bool, error) {
+	for _, topic := range s.definition.Folds {
+		var cleanup client.Cleanup
+		err := s.topics.retry(ctx, []string{topic}, func() (err error) {
+			if cleanup, err = s.client.TopicCleanup(ctx, topic); client.IsDenied(err) {
+				return nil
+			}
+			return err
+		})
+		if err != nil || cleanup.Compacted {
+			return false, err
+		}
+	}
+	return true, nil
 }

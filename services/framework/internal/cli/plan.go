@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -78,8 +79,8 @@ func printFolds(out io.Writer, s *survey.Survey, program deploy.Program) {
 		switch name := c.Release.Label(); {
 		case s.Components[i].IsExternal:
 			kept = append(kept, name+" keeps its tables in PostgreSQL across builds: if a projection has changed, raise Config.Version")
-		case len(c.Past) > 0 && c.Trimmed:
-			kept = append(kept, name+" keeps its state across builds, because the log no longer has all its events")
+		case len(c.Past) > 0 && c.Trimmed, c.KeepsState() && slices.Contains(slices.Collect(maps.Values(c.Retention)), deploy.Compacted):
+			kept = append(kept, name+" keeps its state across builds, because the log does not keep all its events")
 		case c.Release.Version != 0 && c.KeepsState():
 			kept = append(kept, name+" keeps its state across builds: if a fold has changed, raise SetStateVersion")
 		default:
