@@ -6,10 +6,55 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
+	"testing"
 
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/server/registry"
 )
+
+// TestOldRegistryDuringAnUpgrade replaces the nodes of the old release's directories one by one. All nodes serve the
+// same schemas throughout, and a lookup finds each one's id.
+func TestOldRegistryDuringAnUpgrade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git and the history; runs in `make ci`")
+	}
+	n := newNodes(t, 3)
+	unpack(t, "testdata/"+oldRelease+"-nodes3.tar.gz", n.Dir)
+	n.startAll(testprogram.Previous(t))
+	want := n.describeSchemas()
+	var versions []json.RawMessage
+	listed := n.askRegistry(http.MethodGet, "/schemas", "")
+	must(t, "list the schemas", json.Unmarshal([]byte(listed), &versions))
+	for upgraded := 1; upgraded <= n.Size; upgraded++ {
+		n.Stop(upgraded)
+		n.startAll(built)
+		if got := n.describeSchemas(); !slices.Equal(got, want) {
+			t.Errorf("with %d new nodes: %q, want %q", upgraded, got, want)
+		}
+		for node := 1; node <= n.Size; node++ {
+			n.Eventually(fmt.Sprint("the schemas of node ", node), func(context.Context) error {
+				got, err := get(n.HTTP(node) + registry.Path + "/schemas")
+				if err == nil && strings.TrimSpace(string(got)) != listed {
+					err = fmt.Errorf("got %s, want %s", got, listed)
+				}
+				return err
+			})
+		}
+		for _, version := range versions {
+			var stored, found struct {
+				Subject string
+				ID      int
+			}
+			must(t, "decode a version", json.Unmarshal(version, &stored))
+			must(t, "look it up", json.Unmarshal([]byte(n.askRegistry(http.MethodPost, "/subjects/"+stored.Subject, string(version))), &found))
+			if found != stored {
+				t.Errorf("with %d new nodes, %s has the id %d", upgraded, version, found.ID)
+			}
+		}
+	}
+}
 
 // fillSchemas turns the registry on and leaves schemas of each type, a reference, a level and a deleted version.
 func (n *nodes) fillSchemas() {
