@@ -103,6 +103,20 @@ func (g *globalFlags) printSome(failed error, count int, value any, t *command.T
 // runningService returns a client of a service, or nil if it is not running. It warns if the instance
 // has only a part of the state, since any result then covers only that.
 func (g *globalFlags) runningService(ctx context.Context, role string) (*framework.Client, error) {
+	c, err := g.aliveService(ctx, role)
+	if c == nil {
+		return c, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	if report, _ := c.Parked(ctx, 0); report.Held != "" { // The caller's own request reports a failure.
+		fmt.Fprintf(g.Err, "this instance of %s holds only some partitions (%s); ask the others with --gateway\n", role, report.Held)
+	}
+	return c, nil
+}
+
+// aliveService is runningService for a request that covers the whole service.
+func (g *globalFlags) aliveService(ctx context.Context, role string) (*framework.Client, error) {
 	address, err := services.AddressOf(g.Gateway, role)
 	if err != nil {
 		return nil, command.Usage(err)
@@ -116,9 +130,6 @@ func (g *globalFlags) runningService(ctx context.Context, role string) (*framewo
 	}
 	if err != nil {
 		return nil, nil //nolint:nilnil // nothing runs there
-	}
-	if report, _ := c.Parked(ctx, 0); report.Held != "" { // The caller's own request reports a failure.
-		fmt.Fprintf(g.Err, "this instance of %s holds only some partitions (%s); ask the others with --gateway\n", role, report.Held)
 	}
 	return c, nil
 }

@@ -103,7 +103,7 @@ environment overrides the file.`,
 		return command.CheckFormat(g.Output)
 	}
 	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), newParked(g), newDigest(g), newRebuild(g), newAudit(g))
-	root.AddCommand(newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t))
+	root.AddCommand(newPending(g, "calls"), newPending(g, "timers"), newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t))
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

@@ -34,6 +34,8 @@ const (
 	// FailureResponseLost says that the handler has failed on a response that the log could not keep, and that the
 	// process which had it is gone.
 	FailureResponseLost = FailureCause(outbox.ResponseLost)
+	// FailureOperator says that an operator has given the call up. The stream has the name and the reason.
+	FailureOperator = FailureCause(outbox.ByOperator)
 )
 
 // A Failure takes the place of the response to a call that was given up.
@@ -48,8 +50,8 @@ type Failure struct {
 }
 
 // OnFailure declares the handler of the calls of one name that are given up. That happens when send returns an error
-// of Permanent or personal.ErrForgotten, and after Effect.GiveUpAfter. Its decision ends the call, as that on a
-// response does. After an error it runs again.
+// of Permanent or personal.ErrForgotten, after Effect.GiveUpAfter, and when an operator asks for it. Its decision ends
+// the call, as that on a response does. After an error it runs again.
 //
 // Without OnFailure, such a call is not sent again and delays no other, but stays pending until a release declares
 // the handler or a decision cancels the call.

@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/routing"
@@ -257,6 +258,8 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 		if call := c.outbox.call(value.name); call != nil {
 			return call.respond(d, row.State, value)
 		}
+	case *oncall.Step:
+		return Decision{changes: value.Decide(tx, d.now)}, nil
 	case *stuckTimer:
 		return value.decide(d), nil
 	case dueTimer:

@@ -237,6 +237,7 @@ func (g *groupMember) touch(records []client.Record) {
 	for _, w := range g.workers {
 		w.Touch(streams)
 	}
+	g.retryAsked(records)
 }
 
 // touchAll wakes everything that waits for the state, after a change that may concern any stream.

@@ -21,8 +21,8 @@ const defaultAddress = "127.0.0.1:8080"
 //	GET  /NAME/{id}          the state of a stream
 //	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
 //
-// The subcommands status, parked and rebuild call a running instance, and plan, confirm-restore and reset call the log.
-// A component with personal fields also has forget. --help describes them.
+// The subcommands status, calls, timers, parked and rebuild call a running instance, and plan, confirm-restore and reset
+// call the log. A component with personal fields also has forget. --help describes them.
 func Main(component Component) { cli.Main(programOf(component)) }
 
 // A Program is the surroundings of a component's command line. Main uses those of the process, and

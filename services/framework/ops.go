@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
@@ -38,6 +39,7 @@ func (s *Service) handleOperations() {
 	s.web.Handle(http.MethodGet, "/ops/parked", s.serveParked)
 	s.web.Handle(http.MethodPost, "/ops/parked/replay", s.replayParked)
 	s.web.Handle(http.MethodPost, "/ops/parked/drop", s.dropParked)
+	(&oncall.Routes{Service: oncallService{s}, Name: s.definition.Name, Topic: s.definition.Topic, Now: s.config.Now}).AddTo(s.web)
 	s.web.Handle(http.MethodGet, "/ops/state/digest", s.serveDigest)
 	s.web.Handle(http.MethodPost, "/ops/rebuild", s.startRebuild)
 	s.web.Handle(http.MethodGet, "/ops/rebuild", func(r *web.Request) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
@@ -41,7 +42,8 @@ type session struct {
 	owner     *ownership
 	inputs    *inputLoop
 	member    *groupMember
-	division  *division // nil unless the entity is divided
+	division  *division      // nil unless the entity is divided
+	mirror    *oncall.Mirror // likewise
 	stranded  *strandedWatch
 	losses    *lossCheck
 	declared  []client.Topic
@@ -96,14 +98,16 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		}}
 		rows = member.store
 	}
+	var mirror *oncall.Mirror
 	if s.definition.divided {
+		mirror = oncall.NewMirror(e.client, s.definition.Topic, core.mirrorRecord)
 		member.store.holdings = &holdings{env: e, topics: topics, folder: folder, wake: make(wakeup, 1), changed: make(wakeup, 1)}
 		member.division = &division{env: e, shared: shared, holdings: member.store.holdings}
 		writer.replays = &streamReplays{env: e, shared: shared, folder: folder, byStream: map[string]*replayedStream{}}
 	}
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
-		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, declared: s.config.Topics,
+		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, mirror: mirror, declared: s.config.Topics,
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
 }
@@ -116,6 +120,9 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 		s.spawn(s.maintain)
 		s.background.start(func() { s.writer.holds.Run(s.ctx) })
 		s.background.start(func() { s.losses.run(s.ctx) })
+		if s.mirror != nil {
+			s.background.start(func() { s.mirror.Run(s.ctx) })
+		}
 		err = s.member.run(s.ctx, identity, s.routes.Cohort())
 	}
 	s.fail(err)

@@ -73,6 +73,20 @@ func (r *Request) MayRead(topic string) bool {
 	return allowed
 }
 
+// SetCaller is for guards: it names the user who has sent the request.
+func (r *Request) SetCaller(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.caller = name
+}
+
+// Caller returns the name that a guard has set, or "".
+func (r *Request) Caller() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.caller
+}
+
 func (s *Server) call(r *Request, handler Handler) error {
 	if s.guard == nil {
 		return handler(r)

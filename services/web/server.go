@@ -161,6 +161,7 @@ type Request struct {
 	// mu guards the headers and the query, which fasthttp changes even when they are read, and the response.
 	mu      sync.Mutex
 	request *httpserver.Request
+	caller  string          // guarded by mu too
 	reads   *readCheck      // nil: the caller may read every topic
 	traced  context.Context // with the request's span, or else its caller's
 

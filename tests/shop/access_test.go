@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -154,6 +155,8 @@ var routeNeeds = map[string]string{
 	"GET /ops/status": "describe", "GET /ops/aside": "describe", "GET /ops/parked": "describe", "GET /ops/state/digest": "describe",
 	"GET /ops/rebuild": "describe", "GET /v1/status": "describe", "GET /": "login", "GET /assets/{file}": "login",
 	"GET /v1/services/{name}/rebuild": "describe", "POST /v1/services/{name}/rebuild": "alter",
+	"GET /ops/calls": "describe", "GET /ops/timers": "describe",
+	"POST /ops/calls/retry": "alter", "POST /ops/calls/give-up": "alter", "POST /ops/timers/cancel": "alter", "POST /ops/timers/move": "alter",
 	"POST /ops/parked/replay": "alter", "POST /ops/parked/drop": "alter", "POST /ops/rebuild": "alter", "PUT /v1/mode": "alter",
 	"POST /v1/orders": "write order-commands", "GET /v1/orders": "read order-events", "GET /v1/orders/{id}": "read order-events",
 	"GET /v1/orders/{id}/positions": "read order-events",
@@ -239,8 +242,12 @@ func TestAccessToEveryRoute(t *testing.T) {
 			continue
 		}
 		check(r, s.as("somebody"), http.StatusForbidden)
-		if !strings.HasPrefix(r.path, "/ops/parked/") { // This user has Alter on the service's topic, which is enough there.
+		if !regexp.MustCompile(`^/ops/(parked|calls|timers)/`).MatchString(r.path) { // This user has Alter on the service's topic, which is enough there.
 			check(r, s.as("all but "+r.need), http.StatusForbidden)
+		}
+		if (r.path == "/ops/calls" || r.path == "/ops/timers") && r.role != event.Query { // They also need Read on the service's topic.
+			check(r, s.as("only "+r.need), http.StatusForbidden)
+			continue
 		}
 		check(r, s.as("only "+r.need), 0)
 	}

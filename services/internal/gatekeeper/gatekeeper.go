@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,7 +66,7 @@ type question struct {
 type answer struct {
 	status    int // 200, 401 or 403
 	detail    string
-	anonymous bool // the node admits the caller without a login
+	principal string // anonymous if the node admits the caller without a login
 	at        time.Time
 }
 
@@ -179,7 +180,7 @@ func (g *gatekeeper) checkOne(r *web.Request, operation, resource string) error 
 	}
 	switch got.status {
 	case http.StatusOK:
-		if got.anonymous {
+		if r.SetCaller(strings.TrimPrefix(got.principal, "User:")); got.principal == anonymous {
 			return r.CheckHost()
 		}
 		return nil
@@ -262,7 +263,7 @@ func (g *gatekeeper) askNode(ctx context.Context, node, query, authorization, ce
 	sent := redact.InHeader(authorization)[0] // A proxy may repeat it.
 	switch body.Title, body.Detail = redact.Text(body.Title, sent), redact.Text(body.Detail, sent); response.StatusCode {
 	case http.StatusOK, http.StatusUnauthorized, http.StatusForbidden:
-		return answer{status: response.StatusCode, detail: body.Detail, anonymous: body.Principal == anonymous, at: time.Now()}, nil
+		return answer{status: response.StatusCode, detail: body.Detail, principal: body.Principal, at: time.Now()}, nil
 	}
 	return answer{}, fmt.Errorf("status %d: %s: %s", response.StatusCode, body.Title, body.Detail)
 }

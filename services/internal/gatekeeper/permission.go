@@ -42,6 +42,12 @@ var operations = map[string]Permission{
 	"GET /ops/parked":         OnCluster("describe"),
 	"POST /ops/parked/replay": changeParked,
 	"POST /ops/parked/drop":   changeParked,
+	"GET /ops/calls":          OnCluster("describe"), // The handlers of both lists also require Read on the service's topic.
+	"GET /ops/timers":         OnCluster("describe"),
+	"POST /ops/calls/retry":   changeParked,
+	"POST /ops/calls/give-up": changeParked,
+	"POST /ops/timers/cancel": changeParked,
+	"POST /ops/timers/move":   changeParked,
 	"GET /ops/state/digest":   OnCluster("describe"),
 	"GET /ops/rebuild":        OnCluster("describe"),
 	"POST /ops/rebuild":       OnCluster("alter"),

@@ -4,18 +4,19 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 )
 
+// MaxPause is the longest pause before a call is tried again, unless its attempts ignore their timeout.
+const MaxPause = maxBackoff
+
 // A FailingCall is a call whose last attempt has failed, or whose handler has.
 type FailingCall struct {
-	Stream, Key string
-	Since       time.Time
-	Attempts    int
-	// Error is the whole text, which may quote personal values.
+	Since    time.Time
+	Attempts int
+	// Error may quote personal values.
 	Error string
 	// IsSettled says that the call is not sent again, so Error and Next are those of its handler.
 	IsSettled bool
@@ -23,23 +24,20 @@ type FailingCall struct {
 	Next time.Time
 }
 
-// Failing returns this instance's failing calls by stream. Their notes lag behind these values.
-func (w *Worker) Failing() (failing []FailingCall) {
-	b, now := w.backlog, w.now()
+// Failing returns a call if it is failing in this instance. Its note lags behind these values.
+func (w *Worker) Failing(stream, key string) (call FailingCall, found bool) {
+	b := w.backlog
 	b.mu.Lock()
-	for _, it := range b.items {
-		if it.err == nil {
-			continue
-		}
-		call := FailingCall{Stream: it.stream, Key: it.key, Since: it.since, Attempts: it.attempts, Error: it.err.Error(), IsSettled: it.isSettled || it.unkept != nil}
-		if !it.isBusy && it.retry.at.After(now) {
-			call.Next = it.retry.at
-		}
-		failing = append(failing, call)
+	defer b.mu.Unlock()
+	it := b.items[stream]
+	if it == nil || it.key != key || it.err == nil {
+		return call, false
 	}
-	b.mu.Unlock()
-	slices.SortFunc(failing, func(a, b FailingCall) int { return cmp.Compare(a.Stream, b.Stream) })
-	return failing
+	call = FailingCall{Since: it.since, Attempts: it.attempts, Error: text(it.err, false), IsSettled: it.isSettled || it.unkept != nil}
+	if next := cmp.Or(it.retry.at, it.notBefore); !it.isBusy && next.After(w.now()) {
+		call.Next = next
+	}
+	return call, true
 }
 
 // errorOf returns the last error of a note, or nil.

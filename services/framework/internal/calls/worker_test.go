@@ -270,9 +270,10 @@ func TestFailingCallIsListedAndRetriedOnRequest(t *testing.T) {
 		go w.Run(t.Context())
 		defer w.Finish()
 		time.Sleep(time.Minute)
-		failing, before := w.Failing(), attempts.Load()
-		if len(failing) != 1 || failing[0].Attempts != int(before) || failing[0].Error != fmt.Sprintf("refused %d times", before) ||
-			!failing[0].Since.Equal(started) || time.Until(failing[0].Next) < time.Second {
+		before := attempts.Load()
+		failing, _ := w.Failing("a", "")
+		if failing.Attempts != int(before) || failing.Error != fmt.Sprintf("refused %d times", before) ||
+			!failing.Since.Equal(started) || time.Until(failing.Next) < time.Second {
 			t.Fatalf("after %d attempts, the failing calls are %+v", before, failing)
 		}
 		if w.Retry("a", "other") || !w.Retry("a", "") {

@@ -40,6 +40,7 @@ type options struct {
 
 	component string
 	install   bool
+	json      bool
 	choice    parkedChoice
 }
 
@@ -69,6 +70,7 @@ func (c *commandLine) subcommands() []subcommand {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
 		return all[:1]
 	}
+	all = slices.Insert(all, 2, c.oncallCommands()...)
 	if c.program.Plan != nil {
 		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092 --sample 1", c.serveFlags, c.plan})
 	}

@@ -45,6 +45,7 @@ const (
 	Forgotten    Cause = "forgotten"
 	Expired      Cause = "expired"
 	ResponseLost Cause = "response-lost"
+	ByOperator   Cause = "operator"
 )
 
 // A Note records why a call or a due timer has not ended. It replaces its earlier notes.

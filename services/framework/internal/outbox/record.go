@@ -47,6 +47,7 @@ const (
 	End    Op = "end" // the handler has decided on the response, or on the due timer
 	// Noted is stored apart from the other changes, because version 0.7 would park a record with an unknown one.
 	Noted Op = "note"
+	Acted Op = "action" // It is stored apart too, and Decode leaves it out.
 )
 
 // A Change concerns one call or timer.
@@ -57,22 +58,27 @@ type Change struct {
 	Due    *time.Time      `json:"due,omitempty"`  // in the Start or Move of a timer
 	Data   json.RawMessage `json:"data,omitempty"` // the request or the payload, in a Start
 	// Alias is the key by which the program knows a timer that its own handler has moved. That is an End and a Start.
-	Alias string `json:"alias,omitempty"`
-	Note  *Note  `json:"-"` // in a Noted
+	Alias  string  `json:"alias,omitempty"`
+	Note   *Note   `json:"-"` // in a Noted
+	Action *Action `json:"-"` // in an Acted
 }
 
 type record struct {
 	Changes []Change `json:"changes"`
 	Notes   []*Note  `json:"notes,omitempty"` // They take effect after the changes.
+	Action  *Action  `json:"action,omitempty"`
 }
 
 // Encode returns the value of a record.
 func Encode(changes []Change) ([]byte, error) {
 	r := record{Changes: make([]Change, 0, len(changes))}
 	for _, c := range changes {
-		if c.Op == Noted {
+		switch c.Op {
+		case Noted:
 			r.Notes = append(r.Notes, c.Note)
-		} else {
+		case Acted:
+			r.Action = c.Action
+		default:
 			r.Changes = append(r.Changes, c)
 		}
 	}

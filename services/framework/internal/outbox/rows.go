@@ -66,6 +66,9 @@ func Fold(tx *state.Tx, record *event.StoredEvent) error {
 // Apply is Fold for changes that are decoded.
 func Apply(tx *state.Tx, record *event.StoredEvent, changes []Change) {
 	for _, c := range changes {
+		if c.Op == Acted {
+			continue
+		}
 		e, isPending := entries.Get(tx, record.Stream, c.Key)
 		switch applyToProgress(tx, record, &c, &e, isPending); {
 		case c.Op == Start && !isPending:
@@ -199,6 +202,12 @@ func Queues(tx *state.Tx, effect, after string) iter.Seq2[string, Queue] {
 // Alarms yields an effect's timers with their streams, earliest first.
 func Alarms(tx *state.Tx, effect string) iter.Seq2[string, Alarm] {
 	return byStream(alarms.Scan(tx, effect))
+}
+
+// AlarmsAfter is Alarms for the timers that come after one of a stream, which need not be pending.
+func AlarmsAfter(tx *state.Tx, e *Entry, stream string) iter.Seq2[string, Alarm] {
+	key := e.alarmKey(stream)
+	return byStream(alarms.ScanAfter(tx, key[:1], key[1:]))
 }
 
 func byStream[V any](rows iter.Seq2[[]string, V]) iter.Seq2[string, V] {
