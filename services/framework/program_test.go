@@ -205,12 +205,13 @@ func TestProgramServes(t *testing.T) {
 	wantResponse(t, first, fillJar("a", "4", `{"Beans":1}`), 200, `"duplicate":false`)
 }
 
-func TestProgramChecksCallers(t *testing.T) {
-	folder := t.TempDir()
+// securedCluster returns a node that requires logins, the directory of its certificates, and an administrator.
+func securedCluster(t *testing.T) (cluster *testcluster.Cluster, folder string, _ *kadm.Client) {
+	folder = t.TempDir()
 	if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{"admin"}}); err != nil {
 		t.Fatal(err)
 	}
-	cluster := testcluster.Embedded(t, 1, func(c *server.Config) {
+	cluster = testcluster.Embedded(t, 1, func(c *server.Config) {
 		c.Certs, c.ClientCerts, c.Auth = folder, server.ClientCertsRequested, server.AuthRequired
 	})
 	certificates, err := client.ReadCertificates(folder)
@@ -226,8 +227,13 @@ func TestProgramChecksCallers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer kafka.Close()
-	admin := kadm.NewClient(kafka)
+	t.Cleanup(kafka.Close)
+	return cluster, folder, kadm.NewClient(kafka)
+}
+
+func TestProgramChecksCallers(t *testing.T) {
+	cluster, folder, admin := securedCluster(t)
+	certificates := cluster.Security.TLS
 	_, userErr := admin.AlterUserSCRAMs(t.Context(), nil, []kadm.UpsertSCRAM{{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "secret"}})
 	_, aclErr := admin.CreateACLs(t.Context(), kadm.NewACLs().Topics("jars").Allow("User:ann").AllowHosts().Operations(kadm.OpRead, kadm.OpAlter).ResourcePatternType(kadm.ACLPatternLiteral))
 	if err := errors.Join(userErr, aclErr); err != nil {
