@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -54,6 +55,12 @@ type Membership struct {
 	RollCall func() bool
 	// Assignor, if set, divides the partitions whenever this member leads the group, and takes the place of Assign.
 	Assignor Assignor
+	// Progress, if set, returns how far the whole group has come in Topic and Inputs. The member commits that about once
+	// a second and when it leaves, so that tools show the group's lag. The offsets are for display only, and the
+	// server rejects attempts to reset them. Progress must not block, and must not change what it has returned.
+	Progress func() Offsets
+	// Inputs are the other topics that the members read. The group keeps offsets only for those that some member names.
+	Inputs []string
 }
 
 // An Assignor divides partitions by what the members say about themselves. Members with and without one can share a group.
@@ -115,6 +122,8 @@ type member struct {
 	id         string
 	generation int32
 	joins      int64
+	shown      display
+	logger     *slog.Logger
 }
 
 // Share takes part in a group until ctx ends, and then leaves it and returns nil. It retries while
@@ -126,10 +135,11 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 		return err
 	}
 	defer k.Close()
-	m := &member{Membership: membership, kafka: k, name: name, session: memberSession}
+	m := &member{Membership: membership, kafka: k, name: name, session: memberSession, logger: c.config.Logger}
 	if m.Assignor == nil {
 		m.Assignor = roundRobin{membership}
 	}
+	defer m.showLastProgress(context.WithoutCancel(ctx))
 	defer m.leave(context.WithoutCancel(ctx))
 	if others, err := m.otherCohorts(ctx); len(others) == 0 && (err == nil || m.Cohort == "") {
 		m.Assignor.Accept(m.Assignor.Plan([][]byte{m.Assignor.Report()})[0]) // The first rebalance of a group takes seconds.
@@ -219,7 +229,7 @@ func (m *member) join(ctx context.Context) error {
 		return err
 	}
 	m.joins++ // A join with unchanged metadata would not start a rebalance.
-	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{m.Topic}, UserData: fmt.Appendf(nil, "%d %s", m.joins, m.Assignor.Report())}
+	metadata := kmsg.ConsumerMemberMetadata{Topics: append([]string{m.Topic}, m.Inputs...), UserData: fmt.Appendf(nil, "%d %s", m.joins, m.Assignor.Report())}
 	request := kmsg.NewPtrJoinGroupRequest()
 	request.Group, request.MemberID, request.ProtocolType = m.Group, m.id, "consumer"
 	request.SessionTimeoutMillis, request.RebalanceTimeoutMillis = int32(m.session.Milliseconds()), int32(memberRebalance.Milliseconds())
@@ -268,7 +278,9 @@ func (m *member) sync(ctx context.Context, members []kmsg.JoinGroupResponseMembe
 
 // stay sends heartbeats until the member has to join again.
 func (m *member) stay(ctx context.Context) error {
-	for joined := time.Now(); awaitHeartbeat(ctx); {
+	m.shown.offsets = nil // A member that is gone may have committed last, and with older offsets.
+	m.showProgress(ctx)
+	for joined := time.Now(); awaitHeartbeat(ctx); m.showProgress(ctx) {
 		if m.RollCall != nil && time.Since(joined) >= memberRebalance && m.RollCall() {
 			break
 		}

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -44,14 +45,21 @@ func (o *ownership) saveProgress(ctx context.Context) error {
 		}
 	}
 	var entries []checkpoints.Entry
+	processed, reached := t.aligned.Load().with(read.Clone(), math.MaxInt64), map[checkpoints.Track]client.Offsets{}
 	for track, start := range t.checkpoints {
 		logged, _ := o.shared.logged(t, track)
 		c := start.Advance(track.Restrict(read), parked).Bounded().Within(t.topicIDs, o.definition.Topic)
 		c.RoutesID, c.Moved = t.routesID, !read.Includes(t.moved.end)
-		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && (!slices.Equal(c.Parked, logged.Parked) || logged.RoutesID == "" && c.RoutesID != "") {
-			entries = append(entries, track.Entry(c))
+		entry := track.Entry(c)
+		if reached[track] = progress.Max(track.Restrict(processed), start.Offsets); !c.Offsets.Includes(reached[track]) {
+			entry.Reached = reached[track]
+		}
+		isFurther := !o.shared.Reached(track, t.topicIDs, o.definition.Topic).Includes(reached[track])
+		if isFurther || !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && (!slices.Equal(c.Parked, logged.Parked) || logged.RoutesID == "" && c.RoutesID != "") {
+			entries = append(entries, entry)
 		}
 	}
+	o.lowest.Store(new(o.lowestReached(t, reached)))
 	if err := o.saveLocal(t, local); err != nil {
 		return err
 	}

@@ -181,7 +181,7 @@ func (g *groupMember) join(ctx context.Context, identity, cohort string, partiti
 		group := g.definition.group()
 		err := share(ctx, client.Membership{
 			Group: group, Topic: g.definition.Topic, Partitions: partitions, Instance: identity, Cohort: cohort,
-			Assign: assign, RollCall: g.suspectsOwner,
+			Assign: assign, RollCall: g.suspectsOwner, Progress: g.owner.displayed, Inputs: g.definition.Inputs,
 		})
 		switch {
 		case err == nil:

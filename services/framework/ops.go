@@ -206,7 +206,7 @@ func (s *session) lag(ctx context.Context) (lag int64, err error) {
 	for _, side := range []struct {
 		topics []string
 		at     client.Offsets
-	}{{s.definition.foldedTopics(), folded}, {s.definition.Inputs, processed}} {
+	}{{s.definition.foldedTopics(), folded}, {s.topics.inputs(), processed}} {
 		if len(side.topics) == 0 {
 			continue
 		}

@@ -3,6 +3,7 @@ package framework
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -85,6 +86,7 @@ type Service struct {
 	web        *web.Server
 	counts     counts
 	started    time.Time
+	id         string      // of this process, for an instance without a directory
 	release    *admission  // set before the first session
 	checking   atomic.Bool // the release has not been admitted yet
 
@@ -105,7 +107,7 @@ func New(definition Definition, config Config) *Service {
 	if definition.keys != nil && definition.Topic != "" {
 		config.Topics = append(slices.Clip(config.Topics), definition.keys.Topic())
 	}
-	s := &Service{definition: definition, config: config.withDefaults()}
+	s := &Service{definition: definition, config: config.withDefaults(), id: rand.Text()}
 	s.web = web.NewServer("stela-"+definition.Name, s.config.Logger)
 	s.web.Protect(config.Guard)
 	s.web.Trace(config.Client.TracerProvider())

@@ -46,6 +46,7 @@ type session struct {
 	mirror    *oncall.Mirror // likewise
 	stranded  *strandedWatch
 	losses    *lossCheck
+	announcer *announcer
 	declared  []client.Topic
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
@@ -105,11 +106,13 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		member.division = &division{env: e, shared: shared, holdings: member.store.holdings}
 		writer.replays = &streamReplays{env: e, shared: shared, folder: folder, byStream: map[string]*replayedStream{}}
 	}
-	return &session{
+	current := &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, mirror: mirror, declared: s.config.Topics,
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
+	current.announcer = &announcer{env: e, shared: shared, owner: owner, member: member, folded: folder.folded, ready: s.Ready, lag: current.lag, self: s.describeInstance(e)}
+	return current
 }
 
 // run runs the session until outer ends, and then returns nil, or until an error. All goroutines have ended when it
@@ -128,6 +131,9 @@ func (s *session) run(outer context.Context, identity string, first []event.Stor
 	s.fail(err)
 	s.writer.close()
 	s.background.close()
+	if outer.Err() != nil {
+		s.announcer.signOff(s.ctx)
+	}
 	if s.shared.producer != nil {
 		s.shared.producer.Close()
 	}
@@ -167,6 +173,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.shared.checkOwnTopic(end) },
 		func() error { return s.shared.resetAfterLoss(ctx) },
 		func() error { return s.shared.declare(ctx, int32(len(end[s.definition.Topic]))) },
+		func() error { s.announcer.start(identity); return nil },
 		func() error { return s.release.awaitSiblings(ctx) },
 		func() error { return s.store.prepare(ctx) },
 		func() error { return s.follow(ctx, atCheckpoints(end, folded), end) },

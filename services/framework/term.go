@@ -80,8 +80,9 @@ type ownership struct {
 	routes    *inputRouter
 	migration *migration
 
-	term    atomic.Pointer[term] // never nil
-	localMu sync.Mutex           // guards the database's checkpoint of the inputs
+	term    atomic.Pointer[term]           // never nil
+	lowest  atomic.Pointer[client.Offsets] // the last result of lowestReached, or nil
+	localMu sync.Mutex                     // guards the database's checkpoint of the inputs
 }
 
 // loadTracks gives a term the checkpoints that the log has for its partitions.

@@ -63,5 +63,6 @@ func (l *Log) Reset() (entries []Entry) {
 		entries = append(entries, track.Entry(l.first(track)))
 	}
 	clear(l.bases)
+	clear(l.reached)
 	return entries
 }

@@ -23,12 +23,18 @@ type Entry struct {
 	Rollout    *Rollout            `json:"rollout,omitempty"`
 	Length     *TopicLength        `json:"length,omitempty"`
 	Loss       *Loss               `json:"loss,omitempty"`
+	Instance   *Instance           `json:"instance,omitempty"`
 	// Settled has all truncations that an operator has confirmed so far.
 	Settled []Truncation `json:"settled,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
 	// Basis belongs to Checkpoint or Added. Releases before 0.7 leave it out.
 	Basis *Basis `json:"basis,omitempty"`
+	// Reached belongs to Checkpoint or Added, and serves only to show the lag. It has the offsets below which no input
+	// waits unless it is parked, and is nil if those are the checkpoint's. Releases before 0.8 leave it out.
+	Reached client.Offsets `json:"reached,omitempty"`
+	// Forget is the id of an Instance to delete. Such an entry is a tombstone, which all releases skip.
+	Forget string `json:"-"`
 }
 
 // Added is the checkpoint of an added reaction.
@@ -90,8 +96,15 @@ type TopicLength struct {
 
 // Record encodes an entry for a topic.
 func (e Entry) Record(topic string) (*client.Record, error) {
+	if e.Forget != "" {
+		return &client.Record{Topic: topic, Key: []byte(instancePrefix + e.Forget)}, nil
+	}
 	value, err := json.Marshal(e)
-	return &client.Record{Topic: topic, Key: e.key(), Value: value}, err
+	record := &client.Record{Topic: topic, Key: e.key(), Value: value}
+	if e.Instance != nil {
+		record.Headers = []client.Header{{Name: instanceHeader, Value: []byte(e.Instance.ID)}}
+	}
+	return record, err
 }
 
 func (e Entry) key() []byte {
@@ -104,6 +117,8 @@ func (e Entry) key() []byte {
 		return fmt.Appendf(nil, "reaction/%s", e.Reaction.Reaction)
 	case e.Release != nil:
 		return []byte("release/" + e.Release.ID())
+	case e.Instance != nil:
+		return []byte(instancePrefix + e.Instance.ID)
 	case e.Routes != nil:
 		return []byte("routes")
 	case e.Length != nil:

@@ -1,6 +1,7 @@
 package checkpoints
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -26,6 +27,8 @@ type Log struct {
 	checkpoints map[Track]Checkpoint
 	seen        map[int32]time.Time // when each checkpoint was read
 	bases       map[Track]*Basis
+	reached     map[Track]client.Offsets // Entry.Reached
+	instances   map[string]time.Time     // of each one's last record
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
 	loss        Loss
@@ -41,12 +44,16 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		bases: map[Track]*Basis{},
+		bases: map[Track]*Basis{}, reached: map[Track]client.Offsets{}, instances: map[string]time.Time{},
 	}
 }
 
 // Apply adds a record. It skips one that it does not understand, which only repeats work.
 func (l *Log) Apply(r *client.Record) {
+	if id, isInstance := bytes.CutPrefix(r.Key, []byte(instancePrefix)); isInstance {
+		l.applyInstance(string(id), r)
+		return
+	}
 	var entry Entry
 	if json.Unmarshal(r.Value, &entry) != nil {
 		return
@@ -55,7 +62,7 @@ func (l *Log) Apply(r *client.Record) {
 	defer l.mu.Unlock()
 	if entry.Checkpoint != nil {
 		l.checkpoints[Track{Partition: entry.Partition}], l.seen[entry.Partition] = *entry.Checkpoint, time.Now()
-		l.bases[Track{Partition: entry.Partition}] = entry.Basis
+		l.bases[Track{Partition: entry.Partition}], l.reached[Track{Partition: entry.Partition}] = entry.Basis, entry.Reached
 		for _, id := range entry.Checkpoint.TopicIDs {
 			l.lengths[id] = max(l.lengths[id], *cmp.Or(entry.Events, new(int64(1))))
 		}
@@ -65,7 +72,7 @@ func (l *Log) Apply(r *client.Record) {
 	}
 	if added := entry.Added; added != nil {
 		l.checkpoints[Track{entry.Partition, added.Reaction}] = added.Checkpoint
-		l.bases[Track{entry.Partition, added.Reaction}] = entry.Basis
+		l.bases[Track{entry.Partition, added.Reaction}], l.reached[Track{entry.Partition, added.Reaction}] = entry.Basis, entry.Reached
 	}
 	if entry.Reaction != nil {
 		entry.Reaction.Time = r.Time
@@ -101,6 +108,18 @@ func (l *Log) Checkpoint(t Track) (Checkpoint, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.checkpoints[t], l.seen[t.Partition]
+}
+
+// Reached returns the offsets below which no input waits for a track, unless it is parked. It leaves out the topics
+// that do not have the given ids.
+func (l *Log) Reached(t Track, ids map[string]string, own string) client.Offsets {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c := l.checkpoints[t]
+	if reached := l.reached[t]; reached != nil {
+		c.Offsets = reached
+	}
+	return c.Within(ids, own).Offsets
 }
 
 // Reactions returns the recorded reactions.

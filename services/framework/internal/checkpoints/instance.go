@@ -1,0 +1,82 @@
+package checkpoints
+
+import (
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+const (
+	instancePrefix = "instance/"
+	// instanceHeader lets the console find these records among the checkpoints without decoding them.
+	instanceHeader = "stela-instance"
+)
+
+// These are the values of Instance.State.
+const (
+	Ready      = "ready"
+	CatchingUp = "catching-up"
+	Stopped    = "stopped"
+)
+
+// An Instance is what one instance says about itself, for the console. No service relies on it. A reader of
+// the checkpoint topic may lack Read on the service's topic, so it must never name a stream, a request or an error.
+type Instance struct {
+	ID        string    `json:"id"` // for an entity, also a part of its client id in the group
+	Service   string    `json:"service"`
+	Host      string    `json:"host,omitempty"`
+	Address   string    `json:"address,omitempty"`
+	Build     string    `json:"build"`
+	Release   string    `json:"release"` // the ID of its description
+	StartedAt time.Time `json:"startedAt,omitzero"`
+	// Topic and Group are "" for a read model.
+	Topic   string `json:"topic,omitempty"`
+	Group   string `json:"group,omitempty"`
+	Store   string `json:"store,omitempty"` // "postgres", or "" for a directory
+	Divided bool   `json:"divided,omitempty"`
+	// Reads has the event types of each input or projected topic. An empty list stands for all types.
+	Reads map[string][]string `json:"reads,omitempty"`
+
+	Condition
+	Partitions   []int32 `json:"partitions,omitempty"`
+	PendingCalls int     `json:"pendingCalls,omitempty"`
+	// TimerDueAt is the due time of the earliest timer in its partitions that has not ended.
+	TimerDueAt time.Time `json:"timerDueAt,omitzero"`
+	// Lag and Offsets are those of a read model, since an entity's group has its lag. Lag is -1 if it is unknown.
+	Lag     int64          `json:"lag,omitempty"`
+	Offsets client.Offsets `json:"offsets,omitempty"`
+}
+
+// A Condition is the part of an Instance that does not change while the service is healthy.
+type Condition struct {
+	State string `json:"state"`
+	// ParkedEvents covers only the instance's partitions if the entity is divided, and otherwise the whole service.
+	ParkedEvents  int64 `json:"parkedEvents,omitempty"`
+	ParkedInputs  int64 `json:"parkedInputs,omitempty"`
+	FailingCalls  int   `json:"failingCalls,omitempty"`
+	FailingTimers int   `json:"failingTimers,omitempty"`
+}
+
+func (l *Log) applyInstance(id string, r *client.Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r.Value == nil {
+		delete(l.instances, id)
+	} else {
+		l.instances[id] = r.Time
+	}
+}
+
+// ForgetInstances returns the entries that delete the instances which have written nothing since a time. Without
+// them, the topic would grow with each replaced container.
+func (l *Log) ForgetInstances(since time.Time) (entries []Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, last := range l.instances {
+		if last.Before(since) {
+			entries = append(entries, Entry{Forget: id})
+			delete(l.instances, id)
+		}
+	}
+	return entries
+}
