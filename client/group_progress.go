@@ -71,8 +71,13 @@ func (m *member) reportForeignOffsets(ctx context.Context) {
 func (m *member) commit(ctx context.Context, id string, generation int32, offsets Offsets) error {
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group, request.MemberID, request.Generation = m.Group, id, generation
-	for _, topic := range slices.Sorted(maps.Keys(offsets)) {
-		committed := kmsg.OffsetCommitRequestTopic{Topic: topic}
+	names := slices.Sorted(maps.Keys(offsets))
+	known, err := kadm.NewClient(m.kafka).ListTopics(ctx, names...) // The newest version of the request names topics by id.
+	if err != nil {
+		return err
+	}
+	for _, topic := range names {
+		committed := kmsg.OffsetCommitRequestTopic{Topic: topic, TopicID: known[topic].ID}
 		for partition, offset := range offsets[topic] {
 			committed.Partitions = append(committed.Partitions, kmsg.OffsetCommitRequestTopicPartition{
 				Partition: int32(partition), Offset: offset, LeaderEpoch: -1, Metadata: new(displayonly.Metadata),

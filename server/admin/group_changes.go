@@ -17,7 +17,7 @@ import (
 
 // rejections are the reasons for which a coordinator changes nothing. The response to a change is the
 // index of one, so the order is part of the protocol.
-var rejections = []error{nil, group.ErrGroupNotFound, group.ErrNonEmptyGroup, group.ErrOffsetsMoved, group.ErrTooManyGroups, group.ErrShareGroup}
+var rejections = []error{nil, group.ErrGroupNotFound, group.ErrNonEmptyGroup, group.ErrOffsetsMoved, group.ErrTooManyGroups, group.ErrShareGroup, group.ErrDisplayOnly}
 
 func writeOutcome(w *rpc.Writer, err error) error {
 	i := slices.IndexFunc(rejections, func(known error) bool { return errors.Is(err, known) })

@@ -20,6 +20,8 @@ import (
 type Group struct {
 	Name, Type, ProtocolType, State string
 	Members                         []Member
+	// DisplayOnly says that the group is that of a service, which never reads its offsets.
+	DisplayOnly bool
 	// Partitions are all those of the topics in which the group has a committed offset or a member, sorted
 	// by topic and number.
 	Partitions []GroupPartition
@@ -127,6 +129,7 @@ func (a *Admin) inspect(ctx context.Context, shard broker.CoordinatorShard, requ
 		if err != nil {
 			return nil, false, err
 		}
+		g.DisplayOnly = shard.IsDisplayOnly(g.Name)
 		groups = append(groups, g)
 	}
 	return groups, more && len(groups) > 0, checkMessage(r)

@@ -63,6 +63,11 @@ func (b *Broker) CoordinatorShardOf(groupID string) (CoordinatorShard, error) {
 	return CoordinatorShard{s}, nil
 }
 
+// IsDisplayOnly reports whether a group's members never read its offsets, as far as this node has applied them.
+func (c CoordinatorShard) IsDisplayOnly(name string) bool {
+	return c.shard.coordinator.IsDisplayOnly(name)
+}
+
 // ID returns the number of the shard.
 func (c CoordinatorShard) ID() record.Shard { return c.shard.id }
 

@@ -92,6 +92,13 @@ func (c *Coordinator) EachOffset(visit group.OffsetVisitor) {
 	c.machine.EachOffset(visit)
 }
 
+// IsDisplayOnly is group.StateMachine.IsDisplayOnly for what this replica has applied.
+func (c *Coordinator) IsDisplayOnly(name string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine.IsDisplayOnly(name)
+}
+
 // HasReader is group.StateMachine.HasReader for what this replica has applied.
 func (c *Coordinator) HasReader(topic string, partition record.Partition, offset record.Offset, ends map[record.Partition]record.Offset, needed int) bool {
 	c.mu.Lock()

@@ -92,6 +92,7 @@ func errorMappings() []errorMapping {
 		{group.ErrNonEmptyGroup, conflict, "group-active", "the group has members; stop its consumers first", false},
 		{group.ErrTooManyGroups, invalid, "policy-violation", "the cluster has too many groups; delete some", false},
 		{group.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},
+		{group.ErrDisplayOnly, conflict, "display-only", "the group's offsets are for display only", false},
 
 		// The following errors concern Kafka's protocol, its producers, and admin requests without a route
 		// here. It would be a bug if a handler returned one, but it would still get a response.

@@ -144,6 +144,7 @@ func (c *collector) group(ctx context.Context, gc *groupCollector, name string) 
 	}
 	gc.emit(c.desc.groupMembers, float64(len(g.Members)), name)
 	gc.emit(c.desc.exporterMembers, float64(len(g.Members)), name)
+	gc.emit(c.desc.groupDisplayOnly, boolean(g.DisplayOnly), name)
 	var offsets []groupOffset
 	for i, p := range g.Partitions {
 		offsets = append(offsets, groupOffset{partition: p.Partition, offset: p.Offset, lag: p.Lag()})

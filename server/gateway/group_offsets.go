@@ -74,6 +74,9 @@ func (s *Server) previewReset(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
+	if g.DisplayOnly {
+		return fmt.Errorf("group %.100q: %w", g.Name, group.ErrDisplayOnly)
+	}
 	committed := map[int32]record.Offset{}
 	for _, p := range g.Partitions {
 		if p.Topic == query["topic"] {

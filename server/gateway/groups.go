@@ -24,6 +24,7 @@ type (
 		Type         string `json:"type"`
 		ProtocolType string `json:"protocolType"`
 		State        string `json:"state"`
+		DisplayOnly  bool   `json:"displayOnly,omitempty"`
 	}
 	groupSummary struct {
 		groupHead
@@ -61,7 +62,9 @@ type (
 	}
 )
 
-func headOf(g *admin.Group) groupHead { return groupHead{g.Name, g.Type, g.ProtocolType, g.State} }
+func headOf(g *admin.Group) groupHead {
+	return groupHead{g.Name, g.Type, g.ProtocolType, g.State, g.DisplayOnly}
+}
 
 func spanOf(s admin.Span) spanBody {
 	return spanBody{s.Topic, s.Partition, int64(s.First), int64(s.Next)}

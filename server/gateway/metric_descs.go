@@ -17,6 +17,7 @@ type metricDescs struct {
 	brokers, topics, partitionCount, unavailable, level *metrics.Desc
 
 	groupMembers, groupCommitted, groupLag, groupLagMax, groupLeftOut *metrics.Desc
+	groupDisplayOnly                                                  *metrics.Desc
 
 	exporterBrokers, exporterBrokerInfo, exporterPartitions   *metrics.Desc
 	exporterCurrent, exporterOldest, exporterLeader           *metrics.Desc
@@ -58,11 +59,12 @@ func newMetricDescs() metricDescs {
 		unavailable:    gauge("stela_cluster_unavailable_partitions", "Partitions without a leader."),
 		level:          gauge("stela_cluster_feature_level", "The feature level, which rises once all nodes run a newer release."),
 
-		groupMembers:   gauge("stela_kafka_consumer_group_consumers", "Members of the group.", "group"),
-		groupCommitted: gauge("stela_kafka_consumer_group_committed_offset", "Committed offset.", "group", "topic", "partition"),
-		groupLag:       gauge("stela_kafka_consumer_group_lag", "Consumer lag in records, summed over the topic's partitions. Without a committed offset, all records count.", "group", "topic"),
-		groupLagMax:    gauge("stela_kafka_consumer_group_lag_max", "The largest consumer lag in records among the topic's partitions.", "group", "topic"),
-		groupLeftOut:   gauge("stela_kafka_consumer_group_series_left_out", "Groups, topics and partitions of groups that are left out of these metrics because there are too many.", "of"),
+		groupMembers:     gauge("stela_kafka_consumer_group_consumers", "Members of the group.", "group"),
+		groupDisplayOnly: gauge("stela_kafka_consumer_group_display_only", "1 if the group is that of a service, whose offsets only show its lag.", "group"),
+		groupCommitted:   gauge("stela_kafka_consumer_group_committed_offset", "Committed offset.", "group", "topic", "partition"),
+		groupLag:         gauge("stela_kafka_consumer_group_lag", "Consumer lag in records, summed over the topic's partitions. Without a committed offset, all records count.", "group", "topic"),
+		groupLagMax:      gauge("stela_kafka_consumer_group_lag_max", "The largest consumer lag in records among the topic's partitions.", "group", "topic"),
+		groupLeftOut:     gauge("stela_kafka_consumer_group_series_left_out", "Groups, topics and partitions of groups that are left out of these metrics because there are too many.", "of"),
 
 		exporterBrokers:         gauge("kafka_brokers", "Number of brokers that are reachable."),
 		exporterBrokerInfo:      gauge("kafka_broker_info", "Information about a reachable broker.", "id", "address"),

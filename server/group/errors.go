@@ -1,6 +1,10 @@
 package group
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/stela-db/stela/internal/displayonly"
+)
 
 // The reasons why a request is rejected. The servers for Kafka and HTTP map each to a code of their protocol; the numbers in
 // brackets are Kafka's error codes.
@@ -42,6 +46,8 @@ var (
 	ErrGroupTooLarge = errors.New("group too large")
 	// ErrOffsetsMoved says that a group has other offsets than an operator has seen. No request of Kafka's protocol gets it.
 	ErrOffsetsMoved = errors.New("the group's offsets have changed since the preview")
+	// ErrDisplayOnly says that the group's members never read its offsets, so a change would have no effect (44).
+	ErrDisplayOnly = errors.New(displayonly.Reason)
 	// ErrNameTooLong says that a member's id, instance id or rack is too long (42).
 	ErrNameTooLong = errors.New("ids, instance ids and racks of members may have at most 255 bytes")
 	// ErrInvalidHeartbeat says that a ConsumerHeartbeat lacks something or contradicts itself (42).

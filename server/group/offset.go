@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -57,7 +58,7 @@ func (m *StateMachine) checkCommit(r *OffsetCommit) error {
 }
 
 func (m *StateMachine) commitOffsets(now time.Time, r *OffsetCommit) (*CommitResult, error) {
-	if err := m.checkCommit(r); err != nil {
+	if err := cmp.Or(m.checkDisplayOnly(r), m.checkCommit(r)); err != nil {
 		return nil, err
 	}
 	if len(r.Expected) > 0 && m.hasMoved(r) {
@@ -81,6 +82,7 @@ func (m *StateMachine) commitOffsets(now time.Time, r *OffsetCommit) (*CommitRes
 		return nil, ErrGroupTooLarge
 	}
 	m.addRecords(entry)
+	m.forgetUnreadTopics(r)
 	return result, nil
 }
 
@@ -171,6 +173,9 @@ func (m *StateMachine) deleteOffsets(r *OffsetDelete) (*CommitResult, error) {
 	e := m.groups[r.Group]
 	if e == nil {
 		return nil, ErrGroupNotFound
+	}
+	if m.IsDisplayOnly(r.Group) {
+		return nil, ErrDisplayOnly
 	}
 	var subscribed subscription
 	if g := e.active; g != nil {

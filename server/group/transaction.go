@@ -61,6 +61,9 @@ func (p *pendingOffsets) all(yield func(topicPartition, CommitPartition) bool) {
 
 // commitPending checks a commit as one without a transaction, but that a producer need not say which member consumes for it.
 func (m *StateMachine) commitPending(now time.Time, r *TransactionalCommit) (*CommitResult, error) {
+	if err := m.checkDisplayOnly(&r.OffsetCommit); err != nil {
+		return nil, err
+	}
 	if r.Generation >= 0 || r.MemberID != "" || r.InstanceID != "" {
 		// During a rebalance, the producer may still commit what the member has consumed: the next owner waits for the transaction's end.
 		if err := m.checkCommit(&r.OffsetCommit); err != nil && !errors.Is(err, ErrRebalanceInProgress) {

@@ -180,6 +180,7 @@ var kafkaCodes = []struct {
 	{group.ErrTooManyGroups, kerr.CoordinatorLoadInProgress}, // all clients retry after this code; some fail on any other
 	{group.ErrGroupTooLarge, kerr.UnknownServerError},
 	{group.ErrOffsetsMoved, kerr.InvalidRequest},
+	{group.ErrDisplayOnly, kerr.PolicyViolation},
 	{group.ErrInvalidHeartbeat, kerr.InvalidRequest},
 	{group.ErrNameTooLong, kerr.InvalidRequest},
 	{group.ErrFencedEpoch, kerr.FencedMemberEpoch},

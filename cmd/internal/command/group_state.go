@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/stela-db/stela/internal/displayonly"
 )
 
 // A Group describes a group of either protocol.
@@ -87,4 +89,18 @@ func CommittedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm
 	offsets := fetched.Offsets()
 	offsets.DeleteFunc(func(o kadm.Offset) bool { return o.At < 0 })
 	return offsets, nil
+}
+
+// IsDisplayOnly reports whether committed offsets are those of a service, which never reads them.
+func IsDisplayOnly(committed kadm.Offsets) (found bool) {
+	committed.Each(func(o kadm.Offset) { found = found || o.Metadata == displayonly.Metadata })
+	return found
+}
+
+// RejectDisplayOnly gives the reason that Kafka's protocol cannot carry, and also rejects a mere preview of a reset.
+func RejectDisplayOnly(committed kadm.Offsets) error {
+	if IsDisplayOnly(committed) {
+		return errors.New(displayonly.Reason)
+	}
+	return nil
 }

@@ -20,6 +20,7 @@ type describedGroup struct {
 	Protocol    string            `json:"protocol"`
 	Members     []describedMember `json:"members"`
 	TotalLag    int64             `json:"totalLag"`
+	DisplayOnly bool              `json:"displayOnly,omitempty"`
 	Partitions  []describedLag    `json:"partitions"`
 }
 
@@ -84,8 +85,12 @@ func describeGroup(ctx context.Context, adm *kadm.Client, name string) (*describ
 	if err != nil {
 		return nil, err
 	}
+	committed, err := command.CommittedOffsets(ctx, adm, name)
+	if err != nil {
+		return nil, err
+	}
 	group := &describedGroup{
-		Group: name, State: g.State, Coordinator: g.Coordinator.NodeID, Protocol: g.Assignor,
+		Group: name, State: g.State, Coordinator: g.Coordinator.NodeID, Protocol: g.Assignor, DisplayOnly: command.IsDisplayOnly(committed),
 		Members: []describedMember{}, Partitions: []describedLag{},
 	}
 	for _, m := range g.Members {
@@ -115,6 +120,9 @@ func (d describedGroup) tables() []*command.Table {
 	head.Add("protocol", d.Protocol)
 	head.Add("members", len(d.Members))
 	head.Add("total lag", d.TotalLag)
+	if d.DisplayOnly {
+		head.Add("offsets", "of a service, for display only; its command 'parked' lists the inputs that it has set aside")
+	}
 	rows := &command.Table{Header: []string{"TOPIC", "PARTITION", "COMMITTED", "NEXT", "LAG", "MEMBER"}}
 	for _, p := range d.Partitions {
 		committed, lag := fmt.Sprint(p.Committed), fmt.Sprint(p.Lag)

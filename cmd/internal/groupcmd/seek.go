@@ -63,11 +63,14 @@ func (c *groupSeek) run(ctx context.Context, group string) error {
 	if err := command.RejectQueues(ctx, adm, group); err != nil {
 		return err
 	}
-	if err := checkNoMembers(ctx, c.Globals, group); err != nil {
-		return err
-	}
 	committed, err := c.FetchOffsets(ctx, group)
 	if err != nil {
+		return err
+	}
+	if err := command.RejectDisplayOnly(committed); err != nil {
+		return err
+	}
+	if err := checkNoMembers(ctx, c.Globals, group); err != nil {
 		return err
 	}
 	topics := c.topics

@@ -44,6 +44,10 @@ func WriteDashboard(w io.Writer) error {
 		"templating": object{"list": []object{
 			{"name": "datasource", "label": "Data source", "type": "datasource", "query": "prometheus"},
 			{"name": "job", "label": "Cluster", "type": "query", "datasource": dataSource(), "query": "label_values(stela_application_ready, job)", "refresh": 2},
+			{
+				"name": "services", "label": "Services", "type": "query", "datasource": dataSource(), "query": "label_values(stela_service_ready, job)", "refresh": 2,
+				"multi": true, "includeAll": true, "allValue": ".*", "current": object{"text": "All", "value": "$__all"},
+			},
 		}},
 	})
 	if err != nil {
@@ -53,7 +57,7 @@ func WriteDashboard(w io.Writer) error {
 }
 
 func (p panel) object() object {
-	expand := strings.NewReplacer("{}", `{job="$job"}`, "{", `{job="$job", `, "[]", "[$__rate_interval]")
+	expand := strings.NewReplacer("{}", `{job="$job"}`, "{", `{job="$job", `, "<>", `{job=~"$services"}`, "[]", "[$__rate_interval]")
 	var targets []object
 	for i, q := range p.queries {
 		// A number from a range would keep its last value when the nodes stop reporting.

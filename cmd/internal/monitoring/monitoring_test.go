@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stela-db/stela/client"
@@ -139,6 +140,14 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 	consumer, err := log.Consumer(client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}})
 	must(t, err)
 	t.Cleanup(consumer.Close)
+	var service sync.WaitGroup
+	t.Cleanup(service.Wait)
+	service.Go(func() {
+		_ = log.Share(t.Context(), client.Membership{ // Without its group, a query has no data.
+			Group: "ledger.ledger", Topic: "ledger", Partitions: 1, Assign: func([]int32) {},
+			Progress: func() client.Offsets { return client.Offsets{"ledger": {0}} },
+		})
+	})
 	return func(ctx context.Context) error {
 		if err := producer.Produce(ctx, &client.Record{Topic: "orders", Value: []byte("x")}); err != nil {
 			return err
@@ -172,6 +181,10 @@ func TestPrometheus(t *testing.T) {
 	var queries []string
 	for _, panel := range d.Panels {
 		for _, target := range panel.Targets {
+			if strings.Contains(target.Expr, "$services") {
+				queries = append(queries, regexp.MustCompile(`stela_\w+`).FindString(target.Expr))
+				continue
+			}
 			queries = append(queries, strings.NewReplacer("$job", "orders", "$__rate_interval", "1m").Replace(target.Expr))
 		}
 	}

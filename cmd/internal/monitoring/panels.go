@@ -14,7 +14,8 @@ type panel struct {
 	queries     []query
 }
 
-// In an expression, {} stands for the selector of the chosen cluster, and [] for Grafana's interval.
+// In an expression, {} stands for the selector of the chosen cluster, <> for that of the chosen jobs of services,
+// and [] for Grafana's interval.
 type query struct{ legend, expression string }
 
 func figure(title, expression string) panel { return panel{title, "", []query{{title, expression}}} }
@@ -26,6 +27,11 @@ func perNode(title, unit, expression string) panel {
 // perQueue takes the maximum because two nodes may report a queue while it changes its coordinator.
 func perQueue(title, unit, expression string) panel {
 	return panel{title + ", top 10", unit, []query{{"{{queue}}", "topk(10, max by (queue) (" + expression + "))"}}}
+}
+
+// perService combines the instances of each service. Its metric must be of the services' jobs.
+func perService(title, unit, combine, metric string) panel {
+	return panel{title, unit, []query{{"{{service}}", combine + " by (service) (" + metric + "<>)"}}}
 }
 
 func quantiles(title, histogram, labels string) panel {
@@ -80,6 +86,18 @@ func rows() []row {
 				{"expired", "sum(rate(stela_queue_expired_records_total{}[]))"},
 			}},
 			perQueue("Dead letters", "short", "stela_queue_dead_letters{}"),
+		}},
+		{"Services", []panel{
+			// The nodes report this lag, so it stays while all instances are down.
+			{"Lag of entities", "short", []query{{
+				"{{group}}",
+				"sum by (group) (max by (group, topic) (stela_kafka_consumer_group_lag{})) and on (group) stela_kafka_consumer_group_display_only{} == 1",
+			}}},
+			perService("Lag of running instances, with read models", "short", "max", "stela_service_lag_events"),
+			perService("Age of the oldest work", "s", "max", "stela_service_lag_seconds"),
+			perService("Failing calls", "short", "sum", "stela_service_failing_calls"),
+			perService("Most overdue timer", "s", "max", "stela_service_overdue_timer_seconds"),
+			perService("Parked events and inputs", "short", "max", "stela_service_parked_events"),
 		}},
 		{"Storage", []panel{
 			perNode("Disk used", "percentunit", "1 - stela_storage_disk_free_bytes{} / stela_storage_disk_total_bytes{}"),

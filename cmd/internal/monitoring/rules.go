@@ -154,6 +154,19 @@ func Alerts() []Alert {
 			"Prometheus cannot scrape the service on {{ $labels.instance }}.", "Start it, or remove it from the scrape config.",
 		},
 		{
+			// The nodes report this, so it also covers a service that has left the scrape config with its last instance.
+			"StelaServiceInputsWaiting", "sum by (job, group) (max by (job, group, topic) (stela_kafka_consumer_group_lag)) > 0 and on (job, group) " +
+				"(stela_kafka_consumer_group_display_only == 1 and stela_kafka_consumer_group_consumers == 0)", "5m", false,
+			"The service of group {{ $labels.group }} has no instance, and {{ $value | humanize }} records wait for it.",
+			"Start it. If it is gone for good, delete its group with 'stela group delete'.",
+		},
+		{
+			// Pending calls count towards the lag, but have alerts of their own.
+			"StelaServiceLagging", "max by (job, service, instance) (stela_service_lag_seconds > 60 and stela_service_lag_seconds > stela_service_pending_call_seconds)", "5m", false,
+			"Service {{ $labels.service }} on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the log.",
+			"Its command 'status' says what holds it up. If it is only too slow, add instances.",
+		},
+		{
 			"StelaServiceEventsParked", "max by (job, service) (stela_service_parked_events) > 0", "5m", false,
 			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
 		},
@@ -168,6 +181,10 @@ func Alerts() []Alert {
 		{
 			"StelaServiceInputsLost", "max by (job, service) (stela_service_lost_input_streams) > 0", "1m", false,
 			"{{ $value }} streams of service {{ $labels.service }} have decided on inputs that the log has lost.", askService,
+		},
+		{
+			"StelaServiceCallsFailing", "sum by (job, service) (stela_service_failing_calls) > 0", "5m", false,
+			"{{ $value }} calls of service {{ $labels.service }} fail.", "Its command 'calls' lists them with their errors.",
 		},
 		{
 			"StelaServiceCallsStuck", "max by (job, service, instance) (stela_service_pending_call_seconds) > 600", "1m", false,

@@ -62,6 +62,13 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaServiceDown", series{"up" + a: "1x10 0x1600 stale", "stela_service_ready" + a: "1x10 stale"}, "27h", "26h"},
 		{"StelaNodeDown", series{"up" + a: "1x10 0x1600 stale", "stela_application_ready" + a: "1x10 stale"}, "27h", "26h"},
 		{"StelaNoController", series{"up" + a: "1x10 0x1600", "stela_application_ready" + a: "1x10 stale", "stela_cluster_brokers" + a: "1x10 stale"}, "9m", "26h"},
+		{"StelaServiceInputsWaiting", series{ // At first, the service has an instance. The other group is an ordinary one.
+			`stela_kafka_consumer_group_lag{job="j",group="s",topic="t"}`: "3x20", `stela_kafka_consumer_group_lag{job="j",group="g",topic="t"}`: "3x20",
+			`stela_kafka_consumer_group_consumers{job="j",group="s"}`: "1x10 0x10", `stela_kafka_consumer_group_consumers{job="j",group="g"}`: "0x20",
+			`stela_kafka_consumer_group_display_only{job="j",group="s"}`: "1x20", `stela_kafka_consumer_group_display_only{job="j",group="g"}`: "0x20",
+		}, "10m", "17m"},
+		{"StelaServiceLagging", series{"stela_service_lag_seconds" + a: "90x20", "stela_service_pending_call_seconds" + a: "90x10 0x10"}, "10m", "17m"},
+		{"StelaServiceCallsFailing", series{"stela_service_failing_calls" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "_x10 0x10"}, "9m", "13m"},
 		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "7x1500 _x5 3x3 7x50 9x20"}, "25h30m", "26h10m"}, // A refold is no news.

@@ -76,12 +76,15 @@ func (c *call) newOffsets(ctx context.Context, adm *kadm.Client, group, scenario
 	if err != nil {
 		return nil, err
 	}
-	if g.State != "Empty" && g.State != command.StateDead {
-		return nil, command.WithHint(fmt.Errorf("the group is not inactive, its state is %s", g.State), "stop its members first")
-	}
 	committed, err := command.CommittedOffsets(ctx, adm, group)
 	if err != nil {
 		return nil, err
+	}
+	if err := command.RejectDisplayOnly(committed); err != nil {
+		return nil, err
+	}
+	if g.State != "Empty" && g.State != command.StateDead {
+		return nil, command.WithHint(fmt.Errorf("the group is not inactive, its state is %s", g.State), "stop its members first")
 	}
 	if scenario == "from-file" {
 		offsets, err := c.readResetPlan(group)
@@ -290,6 +293,10 @@ func (c *call) deleteOffsets(ctx context.Context, adm *kadm.Client, groups []str
 		return err
 	}
 	deleted, err := adm.DeleteOffsets(ctx, groups[0], named)
+	if errors.Is(err, kerr.PolicyViolation) {
+		committed, _ := command.CommittedOffsets(ctx, adm, groups[0]) // Without them, the code has to do.
+		err = cmp.Or(command.RejectDisplayOnly(committed), err)
+	}
 	if err != nil {
 		return fmt.Errorf("delete offsets of group %s: %w", groups[0], err)
 	}
