@@ -240,11 +240,16 @@ func (g *groupMember) touch(records []client.Record) {
 	g.retryAsked(records)
 }
 
-// touchAll wakes everything that waits for the state, after a change that may concern any stream.
-func (g *groupMember) touchAll() {
+// touchAll wakes everything that waits for the state, after any stream may have changed its owner.
+func (g *groupMember) touchAll() { g.wake((*calls.Worker).TouchAll) }
+
+// touchReleased does the same after a drop or a replay of parked records.
+func (g *groupMember) touchReleased() { g.wake((*calls.Worker).TouchReleased) }
+
+func (g *groupMember) wake(touch func(*calls.Worker)) {
 	g.folder.folded.Advance(nil)
 	g.timers.Rescan()
 	for _, w := range g.workers {
-		w.TouchAll()
+		touch(w)
 	}
 }

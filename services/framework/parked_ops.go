@@ -164,7 +164,7 @@ func (s *Service) changeParked(r *web.Request, change func(*session) (int, error
 			changed, err := change(current)
 			dropped.Add(int64(changed))
 			if err == nil {
-				current.member.touchAll()
+				current.member.touchReleased()
 				current.inputs.releaseParked(current.ctx)
 			}
 			if err != nil || changed == 0 || current.ctx.Err() != nil {

@@ -94,7 +94,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
 		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, rebuild: &s.rebuild, released: func() {
-			member.touchAll()
+			member.touchReleased()
 			e.background.start(func() { inputs.releaseParked(e.ctx) })
 		}}
 		rows = member.store

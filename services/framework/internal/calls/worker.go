@@ -44,6 +44,7 @@ type Worker struct {
 
 	wake     chan struct{} // has an element after a stream was touched or a slot was freed
 	rescan   atomic.Bool   // Any stream may have changed, or changed its owner.
+	released atomic.Bool   // Any stream may have changed, but has kept its owner.
 	retryDue atomic.Bool   // Time has passed or a retry has ended, so another one may be possible.
 
 	stopping  context.Context // ends when no further step may start
@@ -54,6 +55,7 @@ type Worker struct {
 	// Only the goroutine of Run uses these.
 	limiter  *rateLimiter
 	nextScan time.Time
+	ownedAt  time.Time // when the owners have last changed
 	round    round
 	roundAt  time.Time
 	longest  bool // The last retry after an outage was the longest overdue one.
@@ -129,6 +131,12 @@ func (w *Worker) TouchAll() {
 	w.raise()
 }
 
+// TouchReleased says that parked records were dropped or replayed. That may change any stream, but no owner.
+func (w *Worker) TouchReleased() {
+	w.released.Store(true)
+	w.raise()
+}
+
 // Retry ends the pause before a call's next attempt, or before the next run of its handler. Only the limits of
 // concurrency and rate still apply. It reports whether the call is next in one of this instance's streams.
 func (w *Worker) Retry(stream, key string) bool {
@@ -150,8 +158,11 @@ func (w *Worker) raise() {
 // findCalls brings the backlog up to date with the state.
 func (w *Worker) findCalls() error {
 	touched, now, started := w.backlog.takeTouched(), w.now(), time.Now()
-	mayBeOld := w.rescan.Swap(false)
-	if !mayBeOld && started.Before(w.nextScan) {
+	mayBeOld, released := w.rescan.Swap(false), w.released.Swap(false)
+	if mayBeOld {
+		w.ownedAt = now
+	}
+	if !mayBeOld && !released && started.Before(w.nextScan) {
 		if len(touched) == 0 {
 			return nil
 		}
@@ -160,7 +171,8 @@ func (w *Worker) findCalls() error {
 	gone := w.backlog.known()
 	err := w.service.Read(nil, func(c *Call) {
 		delete(gone, c.Stream)
-		w.backlog.update(c, mayBeOld, now)
+		// A former owner may have made a call whose start was parked here, but none that has started since.
+		w.backlog.update(c, mayBeOld || released && c.Started.Before(w.ownedAt), now)
 	})
 	for stream := range gone {
 		w.backlog.update(&Call{Stream: stream}, false, now)

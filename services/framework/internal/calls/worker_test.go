@@ -288,3 +288,34 @@ func TestFailingCallIsListedAndRetriedOnRequest(t *testing.T) {
 func longest(waited map[string]time.Duration) time.Duration {
 	return slices.Max(slices.Collect(maps.Values(waited)))
 }
+
+// A sharedToy has other instances beside it.
+type sharedToy struct {
+	*toy
+	started map[string]time.Time
+}
+
+func (s sharedToy) Read(streams []string, visit func(*Call)) error {
+	return s.toy.Read(streams, func(c *Call) {
+		c.Holder, c.Started = Shared, s.started[c.Stream]
+		visit(c)
+	})
+}
+
+func TestReleasedCallWaitsOnlyIfItMayHaveHadAnotherOwner(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		start, waited := time.Now(), map[string]time.Duration{}
+		s := &toy{
+			send: func(context.Context, string) error { return nil }, start: start, pending: []string{"new", "old"},
+			arrive:  map[string]time.Duration{"new": time.Second, "old": time.Second},
+			decided: func(stream string) { waited[stream] = time.Since(start) - time.Second },
+		}
+		w := NewWorker(defaults, sharedToy{s, map[string]time.Time{"new": start.Add(time.Second), "old": start.Add(-time.Second)}})
+		time.AfterFunc(time.Second, w.TouchReleased)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if err := w.Run(ctx); err != nil || len(waited) != 2 || waited["new"] > 0 || waited["old"] < defaults.Timeout {
+			t.Errorf("the calls have waited %v: %v", waited, err)
+		}
+	})
+}
