@@ -44,6 +44,7 @@ type auctionInstance struct {
 	disk       vfs.FS
 	ops        *Client
 	stop       func() error
+	kill       func() // does not wait for the exit
 }
 
 func withHouse(t *testing.T, test func(h *house)) {
@@ -75,8 +76,10 @@ func (h *house) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return h.pipes.Host("test").Dial(ctx, address)
 }
 
-func (h *house) connect() *client.Client {
-	log, err := client.New(client.Config{Brokers: []string{"n:9092"}, HTTP: []string{"n:9644"}, Dial: h.dial})
+func (h *house) connect() *client.Client { return h.connectBy(h.dial) }
+
+func (h *house) connectBy(dial func(context.Context, string, string) (net.Conn, error)) *client.Client {
+	log, err := client.New(client.Config{Brokers: []string{"n:9092"}, HTTP: []string{"n:9644"}, Dial: dial})
 	h.must(err)
 	return log
 }
@@ -119,8 +122,15 @@ func (h *house) deploy(place int, a auction, keepDisk bool) (err error) {
 	if keepDisk {
 		i.disk = h.instances[place].Load().disk
 	}
+	var isDead atomic.Bool
+	log := h.connectBy(func(ctx context.Context, _, address string) (net.Conn, error) {
+		if isDead.Load() {
+			return nil, net.ErrClosed
+		}
+		return h.pipes.Host(host).Dial(ctx, address)
+	})
 	config := Config{
-		Client: h.connect(), Address: host + ":80", Listen: h.pipes.Host(host).Listen,
+		Client: log, Address: host + ":80", Listen: h.pipes.Host(host).Listen,
 		State: state.Config{FS: i.disk, Dir: "data"}, Logger: slog.New(slog.DiscardHandler), build: a.build,
 	}
 	ctx, cancel := context.WithCancel(h.t.Context())
@@ -130,7 +140,14 @@ func (h *house) deploy(place int, a auction, keepDisk bool) (err error) {
 		defer config.Client.Close()
 		exit <- serveAll(ctx, "auction", i.components, extensions{}, Host{Config: config}, personal.NewKeys(config.Client, personal.DefaultTopic))
 	}()
-	i.stop = func() error { cancel(); return <-exit }
+	i.kill = func() { isDead.Store(true); h.pipes.Crash(host); cancel() }
+	i.stop = func() error {
+		cancel()
+		if err := <-exit; !isDead.Load() {
+			return err
+		}
+		return nil
+	}
 	h.instances[place].Store(i)
 	h.eventually(func() error {
 		select {

@@ -41,6 +41,7 @@ type gymRelease struct {
 	calls               []string // default: only "charge"; the handler starts the last one
 	omitsTimer          bool
 	isDivided           bool
+	breaksHandler       bool // of the responses of the club
 	declare             func(*Entity[gymMember])
 	change              func(*Definition) // plants a bug, or makes it another framework
 }

@@ -97,7 +97,7 @@ func (h *hunt) runSeeds(t *testing.T) {
 
 func (h *hunt) runTest(t *testing.T, pkg, test string) {
 	run := func(binary, active string) error {
-		command := exec.CommandContext(t.Context(), binary, "-test.run=^"+test+"$", "-test.timeout="+hangsAfter.String())
+		command := exec.CommandContext(t.Context(), binary, "-test.run=^"+test+"$", "-test.failfast", "-test.timeout="+hangsAfter.String())
 		command.Dir = filepath.Join("..", "..", pkg)
 		command.Env = append(command.Environ(), "RAPID_CHECKS=200", "RAPID_NOFAILFILE=true", mutantVariable+"="+active)
 		if output, err := command.CombinedOutput(); err != nil {

@@ -42,7 +42,31 @@ var mutants = []mutant{
 		name: "services: the end of a call loses the calls behind it", file: "services/framework/internal/outbox/rows.go",
 		from: "if e.Previous == \"\" && e.Next == \"\" {",
 		to:   "if e.Previous == \"\" {",
-		test: "./services/framework TestRandomReleasesSendEachStartedCallWithOneKeyAndRequest",
+		test: "./services/framework TestRandomReleasesBillExactly",
+	},
+	{
+		name: "services: billing: the state of another build is kept", file: "services/framework/shape.go",
+		from: "c.otherBuild = version == 0 &&",
+		to:   "c.otherBuild = false &&",
+		test: "./services/framework TestRandomReleasesBillExactly",
+	},
+	{
+		name: "services: billing: a command overtakes a due timer", file: "services/framework/stream_queue.go",
+		from: "timers.Turn{At: w.now(), Deadline:",
+		to:   "timers.Turn{Deadline:",
+		test: "./services/framework TestRandomReleasesBillExactly",
+	},
+	{
+		name: "services: billing: an input overtakes a due timer", file: "services/framework/timer_order.go",
+		from: "in.turn = in.recordTurn(w.now())",
+		to:   "in.turn = timers.Turn{}",
+		test: "./services/framework TestRandomReleasesBillExactly",
+	},
+	{
+		name: "services: billing: a call whose handler fails is sent again", file: "services/framework/internal/calls/step.go",
+		from: "outcome.(Kept); !isKept {",
+		to:   "outcome.(Kept); !isKept && false {",
+		test: "./services/framework TestRandomReleasesBillExactly",
 	},
 	{
 		name: "services: a response is lost with the process whose handler has failed", file: "services/framework/internal/calls/step.go",
