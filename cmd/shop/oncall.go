@@ -36,7 +36,7 @@ func newPending(g *globalFlags, kind framework.PendingKind) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     string(kind) + " [SERVICE...]",
 		Short:   kind.Summary(),
-		Long:    kind.Summary() + ". The services must be running. One instance answers for its whole service.",
+		Long:    kind.Summary() + ".\n\nThe services must be running. One instance answers for its whole service.",
 		Example: pendingExamples[string(kind)],
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -71,8 +71,10 @@ func newPendingAction(g *globalFlags, action framework.PendingAction) *cobra.Com
 	cmd := &cobra.Command{
 		Use:   string(action) + " SERVICE",
 		Short: action.Summary(),
-		Long: action.Summary() + `. With --key it acts at once. Any other filter only shows what
-it selects, until you add --yes. Each stream records who has acted and why.`,
+		Long: action.Summary() + `.
+
+With --key it acts at once. Any other filter only shows what it selects, until
+you add --yes. Each stream records who has acted and why.`,
 		Example: pendingExamples[string(action)],
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

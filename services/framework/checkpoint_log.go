@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
@@ -19,8 +20,9 @@ func (d *Definition) checkpointTopic() string {
 type sharedLog struct {
 	*env
 	*checkpoints.Log
-	topics *topicView
-	folded *progress.Position
+	topics  *topicView
+	folded  *progress.Position
+	inquiry *oncall.Inquiry
 
 	producer *client.Producer   // nil if the topic cannot be read; set by open
 	read     *progress.Position // in the topic; set by open
@@ -78,6 +80,7 @@ func (l *sharedLog) follow(ctx context.Context) error {
 	err := l.topics.poll(ctx, from, 0, func(records []client.Record) error {
 		for i := range records {
 			l.Apply(&records[i])
+			l.inquiry.Hear(&records[i])
 		}
 		l.read.Advance(records)
 		return nil

@@ -100,24 +100,17 @@ func (o oncallService) readCore(current *session, core *Core, visit func(*state.
 	return tx.Err()
 }
 
-func (o oncallService) Complete(it *oncall.Item) {
+func (o oncallService) Complete(ctx context.Context, items []oncall.Item) {
 	o.service.mu.RLock()
-	defer o.service.mu.RUnlock()
 	current := o.service.session
-	if current == nil {
-		return
+	for i := 0; current != nil && i < len(items); i++ {
+		if isParked, _ := current.core.isParked(items[i].Stream); isParked { // The list itself has met any failure of the database.
+			items[i].WaitsFor = "the parked events of its stream"
+		}
 	}
-	if isParked, _ := current.core.isParked(it.Stream); isParked { // The list itself has met any failure of the database.
-		it.WaitsFor = "the parked events of its stream"
-	}
-	i := slices.IndexFunc(current.definition.effects, func(e Effect) bool { return e.declared.stored() == it.Effect() })
-	if i < 0 || it.WaitsFor != "" {
-		return
-	}
-	if live, found := current.member.workers[i].Failing(it.Stream, it.Key); found {
-		it.AddLive(&live, current.definition.keys != nil, current.now())
-	} else if !it.FailingSince.IsZero() {
-		it.NextAttempt = current.now().Add(calls.MaxPause)
+	o.service.mu.RUnlock()
+	if current != nil && current.ready.Load() {
+		current.shared.inquiry.Complete(ctx, items)
 	}
 }
 
@@ -130,6 +123,17 @@ func (o oncallService) Decide(ctx context.Context, step *oncall.Step) (wrote boo
 	in.Correlation, in.Data = step.Correlation(), named{operatorInput, step}
 	result, err := current.writer.submit(ctx, step.Stream(), in)
 	return result.Wrote || result.Duplicate, err
+}
+
+func (l *sharedLog) newInquiry(workers []*calls.Worker) *oncall.Inquiry {
+	return &oncall.Inquiry{Workers: workers, IsPersonal: l.definition.keys != nil, Now: l.now, Write: func(key string, value []byte) bool {
+		if l.denied.Load() {
+			return false
+		}
+		record := &client.Record{Topic: l.definition.checkpointTopic(), Key: []byte(key), Value: value}
+		l.producer.ProduceAsync(l.ctx, record, func(*client.Record, error) {}) // Without an answer, the list has the values of the notes.
+		return true
+	}}
 }
 
 // mirrorRecord folds a record of the entity's topic into the rows of an oncall.Mirror. It runs none of the entity's code.

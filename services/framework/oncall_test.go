@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -48,13 +49,16 @@ func (p *till) clear(customers ...string) {
 	}
 }
 
-func (p *till) seen() (attempts int, journal []string) {
+func (p *till) tried() map[string]int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, count := range p.attempts {
-		attempts += count
-	}
-	return attempts, slices.Sorted(slices.Values(p.journal))
+	return maps.Clone(p.attempts)
+}
+
+func (p *till) charged() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Sorted(slices.Values(p.journal))
 }
 
 // entity returns a service whose command "bill" starts a call, and "remind" a timer that is due after some seconds.
@@ -187,13 +191,15 @@ func TestOperatorSettlesFailingCallsWhileAnInstanceDies(t *testing.T) {
 					customers = append(customers, fmt.Sprintf("customer-%02d", n))
 					s.command(instances[0], "bill", customers[n], "")
 				}
-				time.Sleep(2 * time.Minute)
+				time.Sleep(time.Minute + 50*time.Millisecond) // No attempt starts at this time.
 				failing := framework.PendingFilter{Name: "charge", State: "failing", Limit: 7}
 				for _, i := range instances {
+					before := s.tried()
 					items := s.list(i, "calls", failing)
 					s.expect("the list", streamsOf(items), customers)
 					for _, it := range items {
-						if it.Error != "connection refused" || it.Attempts == 0 || it.Started.IsZero() || it.NextAttempt.IsZero() {
+						if it.Error != "connection refused" || it.Attempts < before[it.Stream] || it.Attempts > s.tried()[it.Stream] ||
+							it.Started.IsZero() || it.NextAttempt.IsZero() || !it.AttemptsAsOf.IsZero() {
 							s.t.Fatalf("an item is %+v", it)
 						}
 					}
@@ -211,19 +217,18 @@ func TestOperatorSettlesFailingCallsWhileAnInstanceDies(t *testing.T) {
 				for _, customer := range retried[5:] {
 					s.act(a, "retry", onStream(customer), 1)
 				}
-				s.clear(retried[5:]...)
+				s.clear(retried[5:]...) // Each of them was still pending for its action.
 				s.within(time.Minute, "the other retries", func() bool { return len(s.streamsWith(`"paid"`)) == 10 })
 
 				failing.Limit = 0
 				s.act(a, "give-up", framework.PendingRequest{Filter: failing, Preview: true}, 20)
 				s.expect("given up by the preview", s.streamsWith("give-up"), nil)
 				s.act(a, "give-up", framework.PendingRequest{Filter: failing}, 20)
-				s.within(time.Second, "no call is pending", func() bool { return len(s.list(a, "calls", framework.PendingFilter{})) == 0 })
+				s.within(5*time.Second, "no call is pending", func() bool { return len(s.list(a, "calls", framework.PendingFilter{})) == 0 })
 				s.clear(customers...)
-				time.Sleep(time.Minute)
+				time.Sleep(31 * time.Second) // Any further attempt would have been made.
 
-				_, journal := s.seen()
-				s.expect("the journal", journal, retried)
+				s.expect("the journal", s.charged(), retried)
 				s.expect("paid", s.streamsWith(`"paid"`), retried)
 				s.expect("failed", s.streamsWith(`"operator connection refused true"`), givenUp)
 				s.expect("recorded retries", s.streamsWith(`"op":"retry"`), retried)
@@ -285,7 +290,7 @@ func TestActionsKeepResponsesAndOrder(t *testing.T) {
 		s.hasBug.Store(false)
 		s.act(a, "retry", onStream("ada"), 1)
 		s.within(time.Second, "both calls end", func() bool { return len(s.streamsWith("Text")) == 2 })
-		if attempts, _ := s.seen(); attempts != 1 || len(s.streamsWith("paid")) != 1 {
+		if attempts := s.tried()["ada"]; attempts != 1 || len(s.streamsWith("paid")) != 1 {
 			s.t.Errorf("%d attempts have paid %q", attempts, s.streamsWith("paid"))
 		}
 	})

@@ -89,6 +89,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	for _, effect := range s.definition.effects {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
+	shared.inquiry = shared.newInquiry(member.workers)
 	member.backfills = &backfillLoop{env: e, queues: writer.queues}
 	folder.touch = member.touch
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}

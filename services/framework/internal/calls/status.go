@@ -14,30 +14,40 @@ const MaxPause = maxBackoff
 
 // A FailingCall is a call whose last attempt has failed, or whose handler has.
 type FailingCall struct {
-	Since    time.Time
-	Attempts int
-	// Error may quote personal values.
-	Error string
-	// IsSettled says that the call is not sent again, so Error and Next are those of its handler.
-	IsSettled bool
-	// Next is the earliest time of the next attempt. It is zero while one is running or due.
-	Next time.Time
+	Since    time.Time `json:"since"`
+	Attempts int       `json:"attempts"`
+	// Error is that of the last attempt, and "" once only the handler runs. It may quote personal values.
+	Error string `json:"-"`
+	// Next is the earliest time of the next attempt, or of the handler's next run. It is zero while one is running or due.
+	Next time.Time `json:"next,omitzero"`
 }
 
-// Failing returns a call if it is failing in this instance. Its note lags behind these values.
-func (w *Worker) Failing(stream, key string) (call FailingCall, found bool) {
-	b := w.backlog
+// Failing returns those of some calls that are failing in this instance, by their keys. Their notes lag behind these values.
+func (w *Worker) Failing(keys []string) map[string]FailingCall {
+	if len(keys) == 0 {
+		return nil
+	}
+	wanted, failing := make(map[string]bool, len(keys)), map[string]FailingCall{}
+	for _, key := range keys {
+		wanted[key] = true
+	}
+	b, now := w.backlog, w.now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	it := b.items[stream]
-	if it == nil || it.key != key || it.err == nil {
-		return call, false
+	for _, it := range b.items {
+		if it.err == nil || !wanted[it.key] {
+			continue
+		}
+		call := FailingCall{Since: it.since.UTC(), Attempts: it.attempts}
+		if !it.isSettled && it.unkept == nil {
+			call.Error = text(it.err, false)
+		}
+		if next := cmp.Or(it.retry.at, it.notBefore); !it.isBusy && next.After(now) {
+			call.Next = next.UTC()
+		}
+		failing[it.key] = call
 	}
-	call = FailingCall{Since: it.since, Attempts: it.attempts, Error: text(it.err, false), IsSettled: it.isSettled || it.unkept != nil}
-	if next := cmp.Or(it.retry.at, it.notBefore); !it.isBusy && next.After(w.now()) {
-		call.Next = next
-	}
-	return call, true
+	return failing
 }
 
 // errorOf returns the last error of a note, or nil.

@@ -271,7 +271,7 @@ func TestFailingCallIsListedAndRetriedOnRequest(t *testing.T) {
 		defer w.Finish()
 		time.Sleep(time.Minute)
 		before := attempts.Load()
-		failing, _ := w.Failing("a", "")
+		failing := w.Failing([]string{""})[""]
 		if failing.Attempts != int(before) || failing.Error != fmt.Sprintf("refused %d times", before) ||
 			!failing.Since.Equal(started) || time.Until(failing.Next) < time.Second {
 			t.Fatalf("after %d attempts, the failing calls are %+v", before, failing)

@@ -51,11 +51,11 @@ type Item struct {
 	Started      time.Time `json:"started,omitzero"`
 	Due          time.Time `json:"due,omitzero"`
 	FailingSince time.Time `json:"failingSince,omitzero"`
-	// Attempts counts the failed attempts of a call. If another instance makes them, it is the number at AttemptsAsOf.
+	// Attempts counts the attempts of a call that has failed. If no instance reports on the call, it is the number at AttemptsAsOf.
 	Attempts     int       `json:"attempts,omitempty"`
 	AttemptsAsOf time.Time `json:"attemptsAsOf,omitzero"`
 	// NextAttempt is the end of the pause before the next attempt, or before the next run of a handler that has failed.
-	// For a call of another instance it is the latest time at which that pause can end.
+	// With AttemptsAsOf, it is the latest time at which that pause can end.
 	NextAttempt  time.Time `json:"nextAttempt,omitzero"`
 	Error        string    `json:"error,omitempty"`
 	HandlerError string    `json:"handlerError,omitempty"`
@@ -71,13 +71,13 @@ type Item struct {
 // Effect returns the item's name in the log.
 func (it *Item) Effect() string { return it.place.Effect }
 
-// AddLive replaces the values of a call's note by those of its worker. If the entity has personal data, the error stays
+// addLive replaces the values of a call's note by those of its worker. If the entity has personal data, the error stays
 // that of the note, which quotes none.
-func (it *Item) AddLive(live *calls.FailingCall, isPersonal bool, now time.Time) {
+func (it *Item) addLive(live *calls.FailingCall, isPersonal bool, now time.Time) {
 	it.Attempts, it.AttemptsAsOf, it.NextAttempt = live.Attempts, time.Time{}, cmp.Or(live.Next, now)
 	it.FailingSince = cmp.Or(it.FailingSince, live.Since)
-	if !isPersonal && !live.IsSettled {
-		it.Error = live.Error
+	if !isPersonal {
+		it.Error = cmp.Or(live.Error, it.Error)
 	}
 }
 

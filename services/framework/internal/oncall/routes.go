@@ -31,8 +31,8 @@ type Service interface {
 	Names(ctx context.Context) ([]Name, error)
 	// Read visits sources that have the current state of a stream, or of all streams for "".
 	Read(ctx context.Context, stream string, visit func([]Source)) error
-	// Complete adds what only the running instance knows to an item.
-	Complete(it *Item)
+	// Complete adds what the rows of the outbox do not say.
+	Complete(ctx context.Context, items []Item)
 	// Decide waits for the decision on a step, and reports whether the stream has its record.
 	Decide(ctx context.Context, step *Step) (wrote bool, err error)
 }
@@ -125,8 +125,8 @@ func (o *Routes) list(ctx context.Context, kind Kind, filter Filter) (page Page,
 	default:
 		page.Items = []Item{}
 	}
-	for i := range page.Items {
-		o.Service.Complete(&page.Items[i])
+	if len(page.Items) > 0 && err == nil {
+		o.Service.Complete(ctx, page.Items)
 	}
 	return page, q.names, err
 }
