@@ -120,6 +120,10 @@ func (d *Definition) Validate() error {
 		case d.sources[topic] != nil:
 		case topic == "":
 			return fmt.Errorf("service %q has no topic: set Topic, or Folds for a read model", d.Name)
+		case d.isEntity && topic == d.Topic && len(decoder.Types) == 0:
+			if len(d.outbox) == 0 { // Otherwise its topic has the records of its calls and timers.
+				return fmt.Errorf("entity %q can store nothing: declare an event with Event, or a call with NewCall", d.Name)
+			}
 		case !known || len(decoder.Types) == 0:
 			return fmt.Errorf("service %q cannot read topic %q: add its writer and event types to Definition.Decoders", d.Name, topic)
 		case decoder.Writer == "":

@@ -111,6 +111,31 @@ func TestPendingRequestsMustFitTheirType(t *testing.T) {
 	})
 }
 
+// An entity that only sends mails has nothing to fold, so it declares no event.
+func TestEntityWithCallsNeedsNoEvent(t *testing.T) {
+	if d := NewEntity[gymMember]("gym").Definition(); !strings.Contains(fmt.Sprint(d.Validate()), "declare an event with Event") {
+		t.Errorf("an entity that can store nothing gets %v", d.Validate())
+	}
+	withGym(t, func(g *gym) {
+		mailer := auction{arrange: func([]Component) []Component {
+			c := NewEntity[gymMember]("gym")
+			mail := NewCall(c, "mail", g.send, func(*Decider, gymMember, gymFee, bool) error { return nil })
+			Command(c, "visit", func(d *Decider, _ gymMember, id string) error { mail.Start(d, gymFee{ID: id}); return nil })
+			return []Component{c}
+		}}
+		g.losesResponses.Store(true)
+		g.must(g.deploy(0, mailer, false))
+		g.command(0, "a", "visit", "welcome")
+		g.must(g.deploy(0, mailer, false))
+		g.awaitStatus(0, func(s Status) bool { return s.PendingCalls == 1 })
+		g.losesResponses.Store(false)
+		g.awaitStatus(0, func(s Status) bool { return s.PendingCalls == 0 })
+		if sent := g.sent(); len(sent) != 1 {
+			g.t.Errorf("the mails are %v", sent)
+		}
+	})
+}
+
 func TestStatusNamesTheOldestStuckCall(t *testing.T) {
 	withGym(t, func(g *gym) {
 		g.losesResponses.Store(true)
