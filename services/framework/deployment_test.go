@@ -160,11 +160,11 @@ func changedEffects() []change {
 		{"add a call", auction{after: thank}, "call thank is new and applies to no past event", ""},
 		{"remove a call", auction{call: "-"}, `!c.RetireCall("charge")`, ""},
 		{"retire a call that stays", auction{after: func(c *Entity[invoice]) { c.RetireCall("charge") }}, "!retired but still declared", ""},
-		{"rename a call", auction{call: "debit"}, `!c.RenameCall("charge", NAME)`, ""},
+		{"rename a call", auction{call: "debit"}, `!c.RenameCall("charge", "debit")`, ""},
 		{"rename a call, declared", auction{call: "debit", after: func(c *Entity[invoice]) { c.RenameCall("charge", "debit") }}, "rollback: works", ""},
 		{"add a timer", auction{after: func(c *Entity[invoice]) { NewTimer(c, "archive", remind) }}, "invoices: safe", ""},
 		{"remove a timer", auction{timer: "-"}, `!c.RetireTimer("remind")`, ""},
-		{"rename a timer", auction{timer: "nudge"}, `!c.RenameTimer("remind", NAME)`, ""},
+		{"rename a timer", auction{timer: "nudge"}, `!c.RenameTimer("remind", "nudge")`, ""},
 		{"rename a timer, declared", auction{timer: "nudge", after: func(c *Entity[invoice]) { c.RenameTimer("remind", "nudge") }}, "rollback: works", ""},
 	}
 }

@@ -57,6 +57,9 @@ func (c Component) hasRetired(item Item) bool {
 func (c *comparison) compareOutbox() {
 	now, latest := c.Release, c.latest()
 	for _, item := range c.Undeclared() {
+		if c.rejectRenamed(item) {
+			continue
+		}
 		remedy := fmt.Sprintf("declare it until they have ended, add c.Rename%s(%q, NAME) if it has a new name, or give them up with c.Retire%[1]s(%[2]q)", item.Kind, item.Name)
 		if slices.Contains(now.Retired, item) {
 			remedy = fmt.Sprintf("declare it until they have ended; c.Retire%s(%q) has retired a condition, so to give them up, first deploy a release without that line", item.Kind, item.Name)
@@ -81,11 +84,63 @@ func (c *comparison) compareOutbox() {
 		if !has(latest.Outbox, effect) {
 			c.noteIf(&Probe{Effect: effect, Fact: Pending}, "%s is declared again, so the ones that are still pending go on", subject)
 		}
-		if latest.Outbox[effect] != now.Outbox[effect] {
+		if latest.Outbox[effect] != now.Outbox[effect] && !c.rejectRenamedMember(item) {
 			c.rejectIf(&Probe{Effect: effect, Fact: Unfit}, "the type of "+subject+" cannot hold the values of pending ones",
 				"keep its members and their types until those have ended, or keep the declaration and give the new type another name")
 		}
 	}
+}
+
+// mayStart reports whether instances of the previous release may start a call or a timer during the rollout. A
+// rename must then be rejected even if none is pending: each release would leave some that the other cannot finish,
+// so neither could start again. A rollback has no line to add, so only the pending ones count for it.
+func (c *comparison) mayStart(item Item) bool {
+	return !c.IsEmpty && !c.isRollback() && has(c.latest().Outbox, item.Kind.Effect(item.Name))
+}
+
+// rejectRenamed reports whether a new call or timer with the same type has taken the place of an undeclared one.
+func (c *comparison) rejectRenamed(item Item) bool {
+	now, latest := c.Release, c.latest()
+	if !c.mayStart(item) || slices.Contains(now.Retired, item) {
+		return false
+	}
+	for _, name := range now.outboxBeyond(latest, item.Kind) {
+		if now.Outbox[item.Kind.Effect(name)] == latest.Outbox[item.Kind.Effect(item.Name)] {
+			c.reject(fmt.Sprintf("%s %s seems to have been renamed to %s, which would strand the ones that old instances start", item.Kind.Word(), item.Name, name),
+				fmt.Sprintf("add c.Rename%s(%q, %q), or give them up with c.Retire%[1]s(%[2]q)", item.Kind, item.Name, name))
+			return true
+		}
+	}
+	return false
+}
+
+// rejectRenamedMember reports whether a new member of a request or a payload has taken the place of another.
+func (c *comparison) rejectRenamedMember(item Item) bool {
+	if !c.mayStart(item) {
+		return false
+	}
+	effect := item.Kind.Effect(item.Name)
+	was, now := parseMembers(c.latest().Outbox[effect]), parseMembers(c.Release.Outbox[effect])
+	for _, member := range was.without(now) {
+		if from, to, found := likelyRename(member, was, now); found {
+			c.reject(fmt.Sprintf("%s %s seems to have renamed %s to %s, which would strand the ones that old instances start", item.Kind.Word(), item.Name, from, to),
+				fmt.Sprintf("give the field %s the tag `json:%q`, or keep both members until those have ended", to, from))
+			return true
+		}
+	}
+	return false
+}
+
+// parseMembers splits a text of the Outbox. Its commas separate both the members and the options of one member.
+func parseMembers(text string) (m Members) {
+	for part := range strings.SplitSeq(text, ",") {
+		if len(m) == 0 || strings.IndexAny(part, ".[{") == 0 {
+			m = append(m, part)
+		} else {
+			m[len(m)-1] += "," + part
+		}
+	}
+	return m
 }
 
 // compareMovedOutbox rejects a new entity whose reactions may start a call for past inputs, if another entity has

@@ -49,3 +49,32 @@ func TestRemovedCallDoesNotLimitTheRollback(t *testing.T) {
 		t.Errorf("the findings are %v", results[0])
 	}
 }
+
+// Old instances go on starting calls during a rollout, so it proves nothing that none is pending before it.
+func TestRenamesAreRejectedWhileNothingIsPending(t *testing.T) {
+	release := func(effect, members string, retired ...Item) Description {
+		return Description{Name: "billing", Topic: "billing", Rows: "rows", Outbox: map[string]string{effect: members}, Retired: retired}
+	}
+	const cents, amount = ".id string,.cents int omitempty,string", ".id string,.amount int"
+	old, renamed := release("call:charge", cents), release("call:charge", amount)
+	for name, test := range map[string]struct {
+		Component
+		want string
+	}{
+		"member":            {Component{Release: renamed}, "give the field amount the tag `json:\"cents\"`"},
+		"call":              {Component{Release: release("call:debit", cents)}, `c.RenameCall("charge", "debit")`},
+		"retired call":      {Component{Release: release("call:debit", cents, Item{Kind: Call, Name: "charge"})}, ""},
+		"another call":      {Component{Release: release("call:mail", ".to string")}, ""},
+		"timer for a call":  {Component{Release: release("timer:debit", cents)}, ""},
+		"new member":        {Component{Release: release("call:charge", cents+",.amount int")}, ""},
+		"removed member":    {Component{Release: release("call:charge", ".id string")}, ""},
+		"entity not in use": {Component{Release: renamed, IsEmpty: true}, ""},
+		"rollback":          {Component{Release: renamed, Past: []Description{renamed}}, ""},
+	} {
+		test.Past = append(test.Past, old)
+		findings := Compare(Program{Components: []Component{test.Component}})[0].Confirmed()
+		if (findings.Verdict() == Rejected) != (test.want != "") || !strings.Contains(fmt.Sprint(findings), test.want) {
+			t.Errorf("%s: the findings are %v, want %q", name, findings, test.want)
+		}
+	}
+}
