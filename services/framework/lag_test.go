@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -175,7 +176,6 @@ func TestOffsetsOfAServiceCannotBeReset(t *testing.T) {
 			})
 			return err
 		}
-		succeed(t, reset()) // Nothing says yet that the group is a service's.
 		a := f.start()
 		f.ask(4)
 		f.finish(5*time.Second, a)
@@ -197,6 +197,27 @@ func TestOffsetsOfAServiceCannotBeReset(t *testing.T) {
 				}
 			}
 			a.stop()
+		}
+	})
+}
+
+// Before a service has committed, nothing tells the node that the group is one of a service.
+func TestMemberReportsAnEarlierReset(t *testing.T) {
+	withFleet(t, func(t *testing.T, f *fleet) {
+		f.withAdmin(func(admin *kadm.Client) {
+			succeed(t, admin.CommitAllOffsets(t.Context(), jobsGroup, kadm.Offsets{"requests": {0: {Topic: "requests", LeaderEpoch: -1}}}))
+		})
+		var logged logBuffer
+		log, err := client.New(client.Config{Brokers: []string{"n:9092"}, Dial: f.dial("member", new(atomic.Bool)), Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		succeed(t, err)
+		defer log.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		succeed(t, log.Share(ctx, client.Membership{
+			Group: jobsGroup, Topic: "requests", Partitions: 2, Assign: func([]int32) {}, Progress: func() client.Offsets { return client.Offsets{"requests": {0, 0}} },
+		}))
+		if strings.Count(logged.String(), "have no effect") != 1 {
+			t.Errorf("it has logged %q", logged.String())
 		}
 	})
 }
