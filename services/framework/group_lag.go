@@ -47,6 +47,9 @@ func (o *ownership) displayed() client.Offsets {
 	if lowest := o.lowest.Load(); lowest != nil {
 		maps.Copy(offsets, *lowest)
 	}
+	for _, topic := range o.topics.missingInputs() {
+		delete(offsets, topic)
+	}
 	own := o.definition.Topic
 	if partitions := o.term.Load().partitions; partitions > 0 && offsets[own] == nil {
 		seen, _ := o.folder.seen.Current()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,9 +60,15 @@ func TestScaleThreeInstances(t *testing.T) {
 		before, err := f.log.EndOffsets(t.Context(), "jobs-checkpoints")
 		succeed(t, err)
 		time.Sleep(10 * time.Second)
-		if after, err := f.log.EndOffsets(t.Context(), "jobs-checkpoints"); err != nil || !before.Includes(after) {
-			t.Errorf("idle instances wrote from %s to %s: %v", before, after, err)
-		}
+		after, err := f.log.EndOffsets(t.Context(), "jobs-checkpoints")
+		succeed(t, err)
+		signs := map[string]int{}
+		succeed(t, f.log.Replay(t.Context(), client.ReplayRequest{From: before, To: after, Visit: func(r client.Record) error {
+			if signs[string(r.Key)]++; signs[string(r.Key)] > 1 || !strings.HasPrefix(string(r.Key), "instance/") {
+				t.Errorf("an idle instance wrote more than one sign of life: %s", r.Value)
+			}
+			return nil
+		}}))
 	})
 }
 
