@@ -197,7 +197,7 @@ func TestDroppedEventsLeaveTheirCalls(t *testing.T) {
 		g.command(1, "a", "confuse", nil)
 		g.command(1, "a", "visit", 10*time.Second)
 		g.stop(1)
-		g.awaitStatus(0, func(s Status) bool { return s.Parked == 5 }) // One is the note of the failing call.
+		g.awaitStatus(0, func(s Status) bool { return s.Parked >= 4 }) // If the stopped instance has owned the call, its note is a fifth.
 		_, err := g.instances[0].Load().ops.Component("gym").DropParked(g.t.Context(), ParkedChoice{Key: "a"})
 		g.must(err)
 		g.must(g.deploy(1, g.release(gymRelease{}), false))

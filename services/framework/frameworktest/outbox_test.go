@@ -119,8 +119,10 @@ func TestEveryDecisionEndsItsCall(t *testing.T) {
 	response := "fail"
 	c := frameworktest.For(t, newRentals(responding(&response))).
 		When("a", "bill", nil).WhenCalled().ThenFails("unreadable response").ThenCalls("a", "charge", rent{Month: 1})
-	response = "nothing"
-	c.WhenCalled().Then().ThenCalls("a", "charge").ThenTimers("a", "remind")
+	response = "nothing" // The call is not sent again, so its handler gets the first response.
+	c.WhenCalled().ThenFails("unreadable response")
+	c = frameworktest.For(t, newRentals(responding(&response)))
+	c.When("a", "bill", nil).WhenCalled().Then().ThenCalls("a", "charge").ThenTimers("a", "remind")
 	response = "refuse" // That also discards the handler's cancellation of the timer.
 	c.When("a", "bill", nil).WhenCalled().ThenRefused("declined").ThenCalls("a", "charge").ThenTimers("a", "remind", frameworktest.Start.Add(dunning))
 }

@@ -44,7 +44,7 @@ func (n *inspection) confirm(ctx context.Context, findings deploy.Findings) (dep
 	for _, f := range findings {
 		if f.If != nil {
 			topic := f.If.Topic
-			if isAboutOutbox(f.If) {
+			if isAboutOutbox(f.If) || f.If.Fact == deploy.Unfilled {
 				topic = n.component.Release.Topic
 			}
 			byTopic[topic], decides[topic] = append(byTopic[topic], f.If), decides[topic] || f.Verdict == deploy.Rejected
