@@ -112,7 +112,7 @@ var layers = map[string][]string{
 		"services/framework/internal/outbox",
 	},
 	"services/framework/internal/cli": {
-		"client", "services/state", "services/web", "services/framework/internal/survey",
+		"client", "services/state", "services/web", "services/internal/gatekeeper", "services/framework/internal/survey",
 		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/external",
 	},
 }
@@ -130,7 +130,7 @@ var homes = map[string][]string{
 	"pgregory.net/rapid":                      {"services/framework/frameworktest"},
 	"github.com/goccy/go-json":                {"services/internal/fastjson"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
-	"github.com/cespare/xxhash/v2":            {"server/streams"},
+	"github.com/cespare/xxhash/v2":            {"server/streams", "services/framework"},
 	"github.com/klauspost/compress":           {"log/record"},
 	"github.com/pierrec/lz4/v4":               {"log/record"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"server/kafka", "client", "cmd", "bench", "internal/link", "internal/placed", "tests/simtest"},
@@ -158,7 +158,7 @@ var homes = map[string][]string{
 	"github.com/bojanz/currency":              {"services/event"},
 	"golang.org/x/sync":                       {"server", "bench", "internal/link"},
 	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
-	"github.com/tidwall/gjson":                {"client", "internal/recordline", "server/browse"},
+	"github.com/tidwall/gjson":                {"client", "internal/cloudevents", "internal/recordline", "server/browse"},
 	"github.com/twmb/avro":                    {"internal/schemas/formats", "internal/schemas/evolution"},
 	"github.com/bufbuild/protocompile":        {"internal/schemas/formats", "internal/schemas/evolution"},
 	"google.golang.org/protobuf":              {"tests/serializers", "internal/schemas/formats", "internal/schemas/evolution"},
@@ -197,4 +197,6 @@ const unfinished = `\b(TODO|FIXME|XXX|HACK)\b|(?i)\b(for now|simplified|placehol
 
 // exceptions are places that may break a rule, with the reason. The key is what the failing test prints
 // before the colon, such as "package.Name rule".
-var exceptions = map[string]string{}
+var exceptions = map[string]string{
+	"services/framework.ownBuild state": "the executable is hashed once for all services of a process",
+}
