@@ -72,6 +72,8 @@ func (r *Request) Check(verb Verb) error {
 		return fmt.Errorf("select the %s by name, stream, key or state, or else ask for all", verb.Kind())
 	case verb == Move && !r.To.After(time.Time{}):
 		return errors.New("a move needs the time to move to")
+	case r.To.Year() >= 9999: // With an offset it could reach a year that has no JSON, and that sorts first.
+		return errors.New("a timer can move only to a time before the year 9999: cancel it instead")
 	case verb != Move && !r.To.IsZero():
 		return fmt.Errorf("only a move takes a time: leave it out of a %s", verb)
 	case strings.TrimSpace(r.Reason) == "" && !r.Preview:
@@ -154,7 +156,8 @@ func (s *Step) Decide(tx *state.Tx, now time.Time) []outbox.Change {
 	case Cancel:
 		changes = append(changes, outbox.Change{Op: outbox.Cancel, Effect: effect, Key: key})
 	case Move:
-		changes = append(changes, outbox.Change{Op: outbox.Move, Effect: effect, Key: key, Due: &s.request.To})
+		_, offset := it.Due.Zone() // The handler may take a date from the due time, in the zone that its program has chosen.
+		changes = append(changes, outbox.Change{Op: outbox.Move, Effect: effect, Key: key, Due: new(s.request.To.In(time.FixedZone("", offset)))})
 	}
 	return changes
 }
