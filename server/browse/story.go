@@ -32,6 +32,8 @@ type Story struct {
 // A StoryTopic is a topic in which a story is looked for.
 type StoryTopic struct {
 	Name       string
+	ID         string // differs from that of any other topic, also of an earlier one with this name
+	Partitions int
 	EventStore bool
 }
 
@@ -52,14 +54,18 @@ type StoryPosition struct {
 	Topic   string   `json:"t,omitempty"`
 	Offsets []int64  `json:"o,omitempty"` // in Topic; during passStreams, the next version
 	Known   []string `json:"k,omitempty"` // correlation ids from passStreams
-	Late    []string `json:"l,omitempty"` // correlation ids from passScan
+	Late    []string `json:"l,omitempty"` // correlation ids from passScan and from the tail
 	Partial bool     `json:"x,omitempty"` // there were more than maxCorrelations
+	Tail    *Tail    `json:"f,omitempty"` // only in a story that is followed
 }
 
 // Valid reports whether Read can have returned a position, which may come from a client.
 func (p *StoryPosition) Valid() bool {
-	return p.Pass >= passStreams && len(p.Known)+len(p.Late) <= maxCorrelations
+	return p.Pass >= passStreams && len(p.Known)+len(p.Late) <= maxCorrelations && (p.Tail == nil || p.Tail.Turn >= 0)
 }
+
+// HasStreams reports whether the search has returned the streams of all event stores.
+func (p *StoryPosition) HasStreams() bool { return p.Pass > passStreams }
 
 // Done reports whether the story is complete.
 func (p *StoryPosition) Done() bool { return p.Pass >= passDone }
@@ -77,6 +83,17 @@ type StoryPage struct {
 	TopicsLeft   int // in the current pass
 	Scanned      int64
 	ScannedBytes int
+	// TopicsBehind have new records that Follow has not examined yet. TopicsUnfollowed are those that it leaves out.
+	TopicsBehind, TopicsUnfollowed int
+}
+
+// add adds the result of a read, and subtracts its records from the limits of the page's size.
+func (p *StoryPage) add(topic string, found *Page, limits *Limits) {
+	for _, r := range found.Records {
+		p.Records = append(p.Records, StoryRecord{topic, r})
+		limits.Records, limits.Bytes = limits.Records-1, limits.Bytes-costOf(&r.Event)
+	}
+	p.Scanned, p.ScannedBytes = p.Scanned+found.Scanned, p.ScannedBytes+found.ScannedBytes
 }
 
 // Read continues the search for a story.
@@ -105,12 +122,8 @@ func (s *Story) Read(ctx context.Context, from StoryPosition, limits Limits) (St
 		if err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 			return StoryPage{}, err
 		}
-		for _, r := range found.Records {
-			page.Records = append(page.Records, StoryRecord{at.Topic, r})
-			limits.Records, limits.Bytes = limits.Records-1, limits.Bytes-costOf(&r.Event)
-		}
+		page.add(at.Topic, &found, &limits)
 		limits.ScanBytes -= found.ScannedBytes
-		page.Scanned, page.ScannedBytes = page.Scanned+found.Scanned, page.ScannedBytes+found.ScannedBytes
 		if at.Offsets = found.Next.Offsets; found.Remaining == 0 {
 			at.Topic, at.Offsets = at.Topic+"\x00", nil
 		}

@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -273,6 +274,49 @@ func TestStory(t *testing.T) {
 				t.Errorf("limit %s: %v", limit, keys)
 			}
 		}
+
+		// follow returns the distinct keys of the pages up to the first that has nothing left to do.
+		after := ""
+		follow := func(limit string) string {
+			keys := map[string]bool{}
+			for range 100 {
+				var page struct {
+					recordsPage
+					Follow struct {
+						Searched     bool
+						TopicsBehind int
+					}
+				}
+				if err := json.Unmarshal([]byte(n.call(200, "GET", "/v1/story?id=o1&follow=all&limit="+limit+after, "")), &page); err != nil {
+					t.Fatal(err)
+				}
+				for _, r := range page.Records {
+					keys[r.Key] = true
+				}
+				if after = "&after=" + url.QueryEscape(page.Next); page.Follow.Searched && page.Follow.TopicsBehind == 0 {
+					break
+				}
+			}
+			return strings.Join(slices.Sorted(maps.Keys(keys)), " ")
+		}
+		expect := func(limit, want string) {
+			t.Helper()
+			if got := follow(limit); got != want {
+				t.Errorf("followed with limit %s: %q, wanted %q", limit, got, want)
+			}
+		}
+		expect("1", "late named o1 warehouse")
+		for _, limit := range []string{"1", "100"} {
+			n.createTopic("new-"+limit, 2, nil)
+			n.produce(record("a-mail", "early", "correlation_id", "new-"+limit), record("a-mail", "unrelated", "id", "c1"))
+			expect(limit, "")
+			n.produce(record("new-"+limit, "reply", "correlation_id", "c2"), record("z-audit", "audit", "correlation_id", "c1"))
+			expect(limit, "audit reply")
+			n.produce(record("m-orders", "o1", "ce_correlationid", "new-"+limit))
+			expect(limit, "early o1")
+		}
+		n.call(400, "GET", "/v1/story?id=o1"+after, "")
+		n.call(400, "GET", "/v1/story?id=o1&follow=yes", "")
 		n.call(400, "GET", "/v1/story", "")
 		n.call(400, "GET", "/v1/story?id=o1&after=y.AAAA", "")
 	})

@@ -20,12 +20,16 @@ const storyCursorKind = "y."
 // story returns a page of the records that concern one key or correlation id, from all topics that
 // the client may read.
 func (s *Server) story(r *httpserver.Request) error {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "id", "after", "limit", "clip")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "id", "after", "follow", "limit", "clip")
 	if err != nil {
 		return badRequest("%v", err)
 	}
 	if query["id"] == "" {
 		return badRequest("name a key or a correlation id, as in ?id=order-17")
+	}
+	follow, follows := query["follow"]
+	if follows && follow != "all" && follow != "new" {
+		return badRequest("follow is %q; expected all or new", follow)
 	}
 	limits, err := parsePageLimits(query)
 	if err != nil {
@@ -34,6 +38,9 @@ func (s *Server) story(r *httpserver.Request) error {
 	from, err := s.parseStoryCursor(query["after"])
 	if err != nil {
 		return cursorProblem(err)
+	}
+	if query["after"] != "" && follows != (from.Tail != nil) {
+		return badRequest("pass follow with every page of a story, or with none")
 	}
 	return s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
 		revisions := map[string]string{}
@@ -46,10 +53,19 @@ func (s *Server) story(r *httpserver.Request) error {
 		}}
 		for topic := range s.config.Broker.View().Topics() {
 			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
-				story.Topics = append(story.Topics, browse.StoryTopic{Name: topic.Name, EventStore: topic.Options.EventStore})
+				story.Topics = append(story.Topics, browse.StoryTopic{
+					Name: topic.Name, ID: base64.RawURLEncoding.EncodeToString(topic.ID[:]),
+					Partitions: len(topic.Partitions), EventStore: topic.Options.EventStore,
+				})
 			}
 		}
-		page, err := story.Read(ctx, from, limits)
+		var page browse.StoryPage
+		var err error
+		if follows {
+			page, err = story.Follow(ctx, from, limits, follow == "new")
+		} else {
+			page, err = story.Read(ctx, from, limits)
+		}
 		if err != nil {
 			return scanResult{}, err
 		}
@@ -69,7 +85,11 @@ func (s *Server) encodeStory(page *browse.StoryPage, topics int, revisions map[s
 		b = append(appendMember(appendMember(b[:len(b)-1], "topic", topic), "revision", revisions[topic]), '}')
 	}
 	b = fmt.Appendf(b, `],"scanned":%d,"topics":%d,"topicsLeft":%d,"partial":%t`, page.Scanned, topics, page.TopicsLeft, page.Next.Partial)
-	if !page.Next.Done() {
+	if page.Next.Tail != nil {
+		b = fmt.Appendf(b, `,"follow":{"hasStreams":%t,"searched":%t,"topicsBehind":%d,"topicsUnfollowed":%d}`,
+			page.Next.HasStreams(), page.Next.Done(), page.TopicsBehind, page.TopicsUnfollowed)
+	}
+	if !page.Next.Done() || page.Next.Tail != nil {
 		position, err := json.Marshal(page.Next)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errInternal, err)
