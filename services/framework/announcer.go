@@ -23,6 +23,8 @@ const (
 	forgetAfter   = time.Hour // of an instance's silence
 	// maxSkippedTimers bounds the search for an own timer among those of other instances.
 	maxSkippedTimers = 1000
+	// maxAnnouncedParked bounds the size of a record.
+	maxAnnouncedParked = 100
 )
 
 // An announcer keeps the instance's record in the checkpoint topic current, which the console reads.
@@ -121,7 +123,7 @@ func (a *announcer) signOff(ctx context.Context) {
 
 // write completes a record with its positions, and writes it. After a failure, the next call of announce tries again.
 func (a *announcer) write(ctx context.Context, next checkpoints.Instance, others ...checkpoints.Entry) {
-	next.TimerDueAt = a.earliestTimer()
+	next.TimerDueAt, next.Parked = a.earliestTimer(), a.firstParkedEvents()
 	if a.definition.Topic == "" {
 		next.Offsets, _ = a.folded.Current()
 	}
@@ -153,6 +155,25 @@ func (a *announcer) earliestTimer() time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// firstParkedEvents returns the events that hold up their streams.
+func (a *announcer) firstParkedEvents() (positions []state.RecordPosition) {
+	if a.core.lot.Events() == 0 {
+		return nil
+	}
+	tx := a.core.database.Begin()
+	defer tx.Discard()
+	for stream := range tx.ParkedStreams(state.ParkedEvents) {
+		for p := range tx.Parked(state.ParkedEvents, stream) {
+			positions = append(positions, p.RecordPosition)
+			break
+		}
+		if len(positions) == maxAnnouncedParked {
+			break
+		}
+	}
+	return positions
 }
 
 // countParkedEvents leaves out the standby copies of a divided entity, so that the counts of its instances add up.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 )
 
 const (
@@ -40,6 +41,8 @@ type Instance struct {
 	Condition
 	Partitions   []int32 `json:"partitions,omitempty"`
 	PendingCalls int     `json:"pendingCalls,omitempty"`
+	// Parked has the first parked event of some streams, so that their stories can name it. Checkpoints list the parked inputs.
+	Parked []state.RecordPosition `json:"parked,omitempty"`
 	// TimerDueAt is the due time of the earliest timer in its partitions that has not ended.
 	TimerDueAt time.Time `json:"timerDueAt,omitzero"`
 	// Lag and Offsets are those of a read model, since an entity's group has its lag. Lag is -1 if it is unknown.
