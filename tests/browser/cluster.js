@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -40,7 +40,7 @@ export async function eventually(check, timeout = 60_000) {
 async function isFree(port) {
   const server = createServer().listen(port, '127.0.0.1');
   const free = await once(server, 'listening').then(() => true, () => false);
-  await new Promise((resolve) => server.close(resolve));
+  await new Promise((closed) => server.close(closed));
   return free;
 }
 
@@ -110,7 +110,7 @@ export class Cluster {
    * @param {string} readyURL
    */
   async #run(name, program, args, readyURL) {
-    const child = spawn(join(programs, program), [...args, ...this.#login], { stdio: ['ignore', 'ignore', 'pipe'] });
+    const child = spawn(resolve(programs, program), [...args, ...this.#login], { stdio: ['ignore', 'ignore', 'pipe'] });
     let output = '';
     child.stderr.on('data', (data) => (output = (output + String(data)).slice(-4000)));
     this.#processes.set(name, child);
@@ -138,9 +138,8 @@ export class Cluster {
    * @param {string[]} flags
    */
   async startShop(flags = []) {
-    const [gateway, http] = [this.#address(10), [4, 5, 6].map(this.#address).join()];
-    const args = ['up', '-b', this.brokers.join(), '--http', http, '--gateway', gateway, '--data', join(this.#directory, 'shop'), ...flags];
-    const origin = `${this.#secure ? 'https' : 'http'}://${gateway}`;
+    const args = ['up', ...this.#shopFlags, ...flags];
+    const origin = `${this.#secure ? 'https' : 'http'}://${this.#address(10)}`;
     if (this.#secure) await this.stela(['cert', '--service', '127.0.0.1,localhost']);
     await this.#run('shop', 'shop', args, `${origin}/readyz`);
     await eventually(async () => {
@@ -151,7 +150,35 @@ export class Cluster {
     return origin;
   }
 
-  /** @param {number | string} name a node's number, or shop */
+  get #shopFlags() {
+    return ['-b', this.brokers.join(), '--http', [4, 5, 6].map(this.#address).join(), '--gateway', this.#address(10), '--data', join(this.#directory, 'shop')];
+  }
+
+  /**
+   * Starts one of the shop's services in a process of its own.
+   * @param {'payment' | 'psp'} role
+   */
+  startRole(role) {
+    return this.#run(role, 'shop', ['up', '--role', role, ...this.#shopFlags], `http://${this.#address({ payment: 12, psp: 16 }[role])}/readyz`);
+  }
+
+  /** @param {string[]} args */
+  shop(args) {
+    return promisify(execFile)(join(programs, 'shop'), [...args, ...this.#shopFlags]);
+  }
+
+  /**
+   * Builds and starts a service in testdata, and returns its URL.
+   * @param {string} name
+   */
+  async startService(name) {
+    const [program, address] = [join(this.#directory, name), this.#address(19)];
+    await promisify(execFile)('go', ['build', '-o', program, `./testdata/${name}`], { cwd: fileURLToPath(new URL('.', import.meta.url)) });
+    await this.#run(name, program, ['--brokers', this.brokers.join(), '--listen', address, '--data', `${program}-data`], `http://${address}/readyz`);
+    return `http://${address}`;
+  }
+
+  /** @param {number | string} name a node's number, shop, a role or a service */
   async kill(name) {
     const child = this.#processes.get(name);
     this.#processes.delete(name);

@@ -74,6 +74,7 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
     ['stream', { topic: 'orders', key: 'ada' }, 'orders.changed'],
     ['story', { id: 'ada' }, '1 record in 1 topic.'],
     ['queue', { name: 'orders-workers', topic: 'orders' }, 'may not Read'],
+    ['services', {}, 'no services that you may see'],
     ['transactions', {}, 'No transaction is open'],
     ['access', {}, 'need the permission Describe'],
     ['access', { tab: 'audit' }, 'needs an ACL of its own'],
@@ -93,6 +94,37 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
   const administrator = await open(t, { user: 'admin' });
   await administrator.visit('access', { tab: 'audit', text: 'alice' });
   await administrator.waitFor(administrator.row(/Delete Topic orders/).getByText('denied'));
+});
+
+test('the errors of a service stay text, need Read on its topic, and go with their stream', async (t) => {
+  const error = '<img class=injected src=x onerror=alert(1)> has no IBAN';
+  const effect = { effect: 'call:transfer', key: 'k1' };
+  /** @type {(id: string, data: unknown, more?: Record<string, string>) => unknown} */
+  const internal = (id, data, more) => event(id, 'stela.call.started', { source: '/stela', data, ...more });
+  await cluster.api('POST', '/topics', { name: 'payroll-checkpoints', partitions: 1, configs: { 'cleanup.policy': 'compact' } });
+  const instance = { id: 'i1', service: 'payroll', state: 'stopped', topic: 'salaries', reads: { orders: [] }, parked: 7 };
+  await cluster.api('POST', '/topics/payroll-checkpoints/records', [{ key: 'instance/i1', value: { instance }, headers: [{ name: 'stela-instance', value: 'i1' }] }]);
+  await cluster.api('POST', '/topics/orders/streams/bea', [event('b1', 'hired', { correlationid: 'c1' })]);
+  await cluster.api('POST', '/topics/salaries/streams/bea', [
+    internal('b2', { changes: [{ op: 'start', ...effect, data: 'x'.repeat(5000) }, null], notes: 3 }),
+    internal('b3', { notes: [{ ...effect, state: 'failing', since: new Date(), attempts: 1, error }] }),
+  ]);
+  await cluster.api('POST', '/topics/salaries/streams/budget', [internal('b4', { changes: [{ op: 'start', effect: 'timer:review', key: 'k2', due: '2999-01-01T00:00:00Z' }] }, { correlationid: 'c1' })]);
+  await cluster.addUser('dora');
+  await cluster.stela(['acl', 'allow', 'dora', 'read', '--topic', 'orders', '--topic', 'payroll-checkpoints']);
+  const [administrator, dora] = [await open(t, { user: 'admin' }), await open(t, { user: 'dora' })];
+  for (const tab of [administrator, dora]) await tab.visit('story', { id: 'bea' });
+  await administrator.sees('call transfer started', 'payroll has no instance', /^transfer has failed since .*: <img class=injected/, /^review is due in/);
+  assert.equal(await administrator.page.locator('.injected').count(), 0);
+  await dora.sees('1 record in 1 topic.');
+  assert.doesNotMatch(await dora.text(), /salaries|payroll|transfer|IBAN/);
+
+  // The timer ends in another conversation.
+  const action = { op: 'cancel', effect: 'timer:review', key: 'k2', operator: 'admin', reason: 'not needed' };
+  await cluster.api('POST', '/topics/salaries/streams/budget', [internal('b5', { changes: [{ op: 'cancel', effect: 'timer:review', key: 'k2' }], action })]);
+  await administrator.sees('timer review cancelled', 'by admin: not needed');
+  await cluster.api('DELETE', '/topics/salaries/streams/bea?before=end&erase=true');
+  await eventually(async () => assert.doesNotMatch(await administrator.text(), /IBAN|transfer|review is due/));
 });
 
 test('a revocation and a deleted user apply to a page that is open', async (t) => {

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { eventually } from './cluster.js';
 import { setUp } from './setup.js';
 
 const { cluster, open } = await setUp({});
@@ -18,13 +17,8 @@ test('an order is placed and watched until it has shipped', async (t) => {
   const id = new URL(tab.page.url()).searchParams.get('order') ?? '';
 
   const story = await open(t);
-  await eventually(async () => {
-    // The confirmation follows the shipment, so the story may lack it at first.
-    await story.visit('story', { id });
-    await story.sees(/records in \d topics/);
-    assert.equal(await story.page.getByText(/records in 6 topics/).count(), 1);
-  });
-  await story.sees('mail.sent', /caused by order.placed/);
+  await story.visit('story', { id });
+  await story.sees(/records in 6 topics/, 'mail.sent', /caused by order.placed/);
   assert.equal(await story.page.locator('.timeline b').first().innerText(), 'order.submitted');
 
   await tab.fill({ Payment: 'declined:card_declined' });

@@ -62,9 +62,9 @@ export function groupView(page) {
     clients = new Map(group.members.map((m) => [m.id, m.clientId]));
     page.setTitle(name || '(empty name)', {
       parent,
-      badges: stateBadge(group.state),
+      badges: [stateBadge(group.state), group.displayOnly && link('services', {}, 'belongs to a service')],
       actions: [
-        page.mayChange(group, 'Read') && group.partitions.length > 0 && button('Reset offsets', () => resetOffsets(group)),
+        page.mayChange(group, 'Read') && !group.displayOnly && group.partitions.length > 0 && button('Reset offsets', () => resetOffsets(group)),
         page.mayChange(group, 'Delete') && button('Delete', () => deleteGroup(name), 'danger'),
       ],
     });

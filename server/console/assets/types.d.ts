@@ -146,6 +146,7 @@ export interface StoryPage {
   topics: number;
   topicsLeft: number;
   partial: boolean;
+  follow: { hasStreams: boolean; searched: boolean; topicsBehind: number; topicsUnfollowed: number };
 }
 
 export interface Stream {
@@ -188,6 +189,7 @@ export interface GroupPartition extends Span {
 
 export interface Group {
   name: string;
+  displayOnly?: boolean;
   type: string;
   state: string;
   members: { id: string; instanceId?: string; clientId: string; host: string }[];
