@@ -114,6 +114,7 @@ var layers = map[string][]string{
 	"services/framework/internal/cli": {
 		"client", "services/state", "services/web", "services/internal/gatekeeper", "services/framework/internal/survey",
 		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/external",
+		"services/framework/internal/oncall",
 	},
 }
 
