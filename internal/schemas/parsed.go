@@ -19,6 +19,9 @@ type Schema interface {
 	Serialized() string
 	// Fingerprint returns the schema's identity.
 	Fingerprint() Fingerprint
+	// Normalized returns the fingerprint for a Java client that normalizes, and so does not count the entries of maps
+	// even if the text declares them.
+	Normalized() Fingerprint
 	// Words returns some names that every spelling of the schema contains, if it has the same references.
 	Words() []string
 	// Flaw returns why some clients could not use the schema, or nil. A registry may hold such a schema, but accepts no new one.

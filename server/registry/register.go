@@ -71,6 +71,10 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 	if v == nil {
 		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q", q.subject())
 	}
+	if c.misleads(v) {
+		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q: version %d counts maps in its message indexes, and a serializer "+
+			"that normalizes does not; turn normalize.schemas off, or set use.latest.version=true", q.subject(), v.number)
+	}
 	return r.present(q, s, v)
 }
 
@@ -135,7 +139,7 @@ func (c *candidate) registeredAs(body *submission, versions []*version) (*versio
 		v = cmp.Or(ruled, v)
 	}
 	if v != nil && err == nil && body.ID <= 0 && body.Version <= 0 && c.clarifies(v) {
-		return nil, nil
+		return nil, c.adoptText(v)
 	}
 	return v, err
 }

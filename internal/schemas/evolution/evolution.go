@@ -86,6 +86,7 @@ type schema struct {
 	format, text, serialized string
 	portable                 string // empty unless the format is Protobuf
 	fingerprint              schemas.Fingerprint
+	normalized               uint64 // the digest of Protobuf's declared indexes, without the entries of maps
 	words                    []string
 	flaw                     func() error
 	model                    model
@@ -98,6 +99,12 @@ func (s *schema) Serialized() string { return s.serialized }
 func (s *schema) Portable() string { return cmp.Or(s.portable, s.text) }
 
 func (s *schema) Fingerprint() schemas.Fingerprint { return s.fingerprint }
+
+func (s *schema) Normalized() schemas.Fingerprint {
+	f := s.fingerprint
+	f.Declared = s.normalized
+	return f
+}
 
 func (s *schema) Words() []string { return s.words }
 

@@ -66,9 +66,9 @@ func (s *schema) parseProtobuf(sources []schemas.Source) (canonical []byte, err 
 		s.portable = portable
 	}
 	if notBase64 == nil { // A descriptor has only the compiler's indexes.
-		x.declared = x.compiled
+		x.declared, x.normalized = x.compiled, x.compiled
 	}
-	s.fingerprint.Compiled, s.fingerprint.Declared = digestOf(x.compiled), digestOf(x.declared)
+	s.fingerprint.Compiled, s.fingerprint.Declared, s.normalized = digestOf(x.compiled), digestOf(x.declared), digestOf(x.normalized)
 	marshal := proto.MarshalOptions{Deterministic: true}.Marshal
 	descriptor, err := marshal(declared)
 	if err != nil {

@@ -68,9 +68,11 @@ func isSpacer(message protoreflect.MessageDescriptor) bool {
 
 // An indexer finds the indexes of a file's nested messages, and writes the text in which all clients find the compiler's.
 type indexer struct {
-	text               string
-	parsed             parser.Result // of text, and not linked
-	compiled, declared []int         // the indexes of all but the implicit messages and the spacers, in their order
+	text   string
+	parsed parser.Result // of text, and not linked
+
+	// These are the indexes of all but the implicit messages and the spacers, in their order.
+	compiled, declared, normalized []int
 }
 
 // An edit replaces a part of the text.
@@ -102,7 +104,7 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 		indexes[nested] = i
 	}
 	var edits []edit // one for each declared message that is not implicit
-	texts, declared, needed := make([]string, len(order)), 0, 0
+	texts, declared, entries, needed := make([]string, len(order)), 0, 0, 0
 	followsImplicit, mustMove := false, false
 	for i, nested := range linked.GetNestedType() {
 		source := unlinked.GetNestedType()[i]
@@ -115,11 +117,14 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 			texts[index] = fmt.Sprintf("message %s%s {} /* keeps the indexes below, which records use */", nested.GetName(), spacerSuffix)
 		default:
 			x.compiled, x.declared = append(x.compiled, index), append(x.declared, declared)
+			x.normalized = append(x.normalized, declared-entries)
 			edits = append(edits, x.message(nested, source))
 			texts[index], needed, mustMove = edits[len(edits)-1].text, index+1, followsImplicit
 		}
 		if isDeclared {
-			declared++
+			if declared++; nested.GetOptions().GetMapEntry() {
+				entries++
+			}
 		}
 	}
 	linked.NestedType = order
