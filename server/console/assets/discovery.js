@@ -36,6 +36,8 @@ export class Discovery {
   #topics = new Map();
   /** @type {Map<string, { at: number, mayRead: boolean }>} */
   #permissions = new Map();
+  /** @type {Set<string>} The topics that the user may describe. */
+  #listed = new Set();
 
   /** @param {AbortSignal} signal */
   constructor(signal) {
@@ -48,6 +50,7 @@ export class Discovery {
     const now = Date.parse(response.headers.get('Date') ?? '') || Date.now();
     /** @type {{ topics: TopicSummary[] }} */
     const { topics } = await response.json();
+    this.#listed = new Set(topics.map((t) => t.name));
     const names = topics.filter((t) => t.name.endsWith(suffix) && t.partitions === 1 && t.compacted).map((t) => t.name);
     const opened = await Promise.all(names.map((name) => this.#update(name)));
     const readable = opened.filter((topic) => topic !== undefined);
@@ -56,7 +59,7 @@ export class Discovery {
     /** @type {{ groups: GroupSummary[] }} */
     const { groups } = readable.length > 0 ? await get('/groups', {}, this.#signal) : { groups: [] };
     const services = await Promise.all(readable.map((topic) => this.#serviceOf(topic, groups, now)));
-    return { services: services.filter((service) => service !== undefined), forbidden: names.filter((_, i) => !opened[i]), now };
+    return { services: services.filter((service) => service !== undefined).sort((a, b) => a.name.localeCompare(b.name)), forbidden: names.filter((_, i) => !opened[i]), now };
   }
 
   /**
@@ -64,6 +67,7 @@ export class Discovery {
    * @param {string} name of a topic
    */
   async mayRead(name) {
+    if (!this.#listed.has(name)) return false;
     const known = this.#permissions.get(name);
     if (known && Date.now() - known.at < permissionLifetime) return known.mayRead;
     /** @type {Topic | undefined} */
