@@ -150,7 +150,8 @@ func (s *Step) Decide(tx *state.Tx, now time.Time) []outbox.Change {
 	case Retry: // The owner finds the action in the record.
 	case GiveUp:
 		// Some instance may be making an attempt right now.
-		next, _ := (&calls.Report{State: outbox.GivenUp, Cause: outbox.ByOperator, MayHaveActed: true}).After(&note, now, calls.Privacy{})
+		report := calls.Report{State: outbox.GivenUp, Cause: outbox.ByOperator, MayHaveActed: true, Attempts: s.item.Attempts}
+		next, _ := report.After(&note, now, calls.Privacy{})
 		next.Effect, next.Key = effect, key
 		changes = append(changes, next.Change())
 	case Cancel:
