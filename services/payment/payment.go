@@ -33,6 +33,9 @@ type Payment struct {
 // CodeAmount is the code of a payment for which the provider charged another amount.
 const CodeAmount = "charged_another_amount"
 
+// CodeGivenUp is the code of a payment whose charge an operator has given up.
+const CodeGivenUp = "given_up"
+
 // DefaultCalls is the default limit of an instance's calls in flight. A call without a response
 // counts until it times out.
 const DefaultCalls = 64
@@ -59,6 +62,7 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 
 	s := &service{}
 	s.psp = framework.NewCall(c, "psp", provider.send, s.record, func(e *framework.Effect) { e.Concurrency = calls })
+	framework.OnFailure(c, s.psp, s.giveUp)
 	framework.On(c, event.OrderEvents, "order.placed", nil, s.request)
 	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, p Payment, e event.StockRejected) error {
 		return s.refund(d, p, e)
@@ -153,6 +157,15 @@ func (s *service) record(d *framework.Decider, p Payment, r Request, o Outcome) 
 		return s.declineAndVoid(d, p, o.Code)
 	}
 	return fmt.Errorf("%q is not an outcome of a call", o.Kind)
+}
+
+// giveUp decides on a call that an operator has given up. The provider may have charged, so the payment is voided.
+// Nothing can replace a void, so its refusal raises an alert, and the audit keeps listing the order.
+func (s *service) giveUp(d *framework.Decider, p Payment, r Request, _ framework.Failure) error {
+	if r.Void && p.awaitsVoid() {
+		return framework.Refuse("refund_given_up")
+	}
+	return s.record(d, p, r, Outcome{Kind: GivenUp, Code: CodeGivenUp})
 }
 
 // declineAndVoid declines a payment and requests a refund in one append. If another instance

@@ -2,6 +2,7 @@ package payment_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/stela-db/stela/services/event"
@@ -96,6 +97,17 @@ func TestTheProviderDidSomethingElse(t *testing.T) {
 			WhenCalled().Then(event.PaymentDeclined{OrderID: "1", Code: code}, event.PaymentRefundRequested{OrderID: "1", Reason: "payment.declined"}).
 			WhenCalled().Then(event.PaymentRefunded{OrderID: "1"})
 	}
+}
+
+func TestCallsThatAreGivenUp(t *testing.T) {
+	failure := framework.Permanent(errors.New("closed for good"))
+	provider := payment.Provider{
+		Charge: func(context.Context, string, payment.Request) (payment.Outcome, error) { return none, failure },
+		Void:   func(context.Context, string) (payment.Outcome, error) { return none, failure },
+	}
+	frameworktest.For(t, payment.New(provider, 1)).WhenEvent(event.OrderEvents, "1", "order.placed", placed).
+		WhenCalled().Then(event.PaymentDeclined{OrderID: "1", Code: payment.CodeGivenUp}, event.PaymentRefundRequested{OrderID: "1", Reason: "payment.declined"}).
+		WhenCalled().ThenRefused("refund_given_up").ThenCalls("1", "psp")
 }
 
 func TestVoid(t *testing.T) {
