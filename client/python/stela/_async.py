@@ -176,13 +176,13 @@ class AsyncStream:
         *,
         allow_truncated: bool = False,
     ) -> Appended:
-        command = operations.Command(self._client, self._path, id, allow_truncated)
+        command = operations.Command(self._client, self._path, self.key, id, allow_truncated)
         with ExitStack() as held:
             while True:
-                history = await self._client._run(operations.load(self._client, self._path, self.key))
+                history = await self._client._run(operations.load(self._client, self._path, self.key, id))
                 if result := command.find(history):
                     return result
-                events = decide(history)
+                events = decide(history.events)
                 if result := await self._client._run(command.store(await events if isinstance(events, Awaitable) else events)):
                     return result
                 if command.conflicts == 1:

@@ -2,19 +2,11 @@
 
 import threading
 from collections import OrderedDict
-from typing import NamedTuple
 
-OVERHEAD = 400  # An entry takes about this many bytes besides its events.
+from ._events import StoredEvent
+from ._history import History, Loaded
 
-
-class History(NamedTuple):
-    """The first events of a stream. They stay encoded, so that a decision cannot change what the next one sees."""
-
-    origin: str = ""
-    """It changes with a truncation, an erasure, a restore or a new topic of the same name. It is empty if it is unknown."""
-    events: bytes = b""
-    """The elements of a JSON array."""
-    version: int = -1
+OVERHEAD = 700  # An entry takes about this many bytes besides its events.
 
 
 class Cache:
@@ -22,23 +14,28 @@ class Cache:
 
     def __init__(self, limit: int) -> None:
         self._limit, self._size, self._lock = limit, 0, threading.Lock()
-        self._entries: OrderedDict[str, History] = OrderedDict()
+        self._entries: OrderedDict[str, tuple[History, int]] = OrderedDict()  # Each has its share of the size.
 
     def get(self, path: str) -> History:
         with self._lock:
-            return self._entries.get(path, History())
+            return self._entries[path][0] if path in self._entries else History()
 
-    def put(self, path: str, history: History) -> None:
-        """Replaces the stream's entry, or removes it if the new one cannot be kept."""
+    def forget(self, path: str) -> None:
         with self._lock:
-            if old := self._entries.pop(path, None):
-                self._size -= _size(path, old)
-            if history.origin and history.events and _size(path, history) <= self._limit:
-                self._entries[path] = history
-                self._size += _size(path, history)
+            self._remove(path)
+
+    def extend(self, path: str, history: History, events: list[StoredEvent], command: str) -> Loaded:
+        """Adds events to a history, which replaces the stream's entry. If it cannot be kept, the entry is removed."""
+        with self._lock:
+            loaded = history.view(command, history.extend(events))
+            self._remove(path)
+            if history.origin and history.size and (size := OVERHEAD + len(path) + history.size) <= self._limit:
+                self._entries[path] = history, size
+                self._size += size
             while self._size > self._limit:
-                self._size -= _size(*self._entries.popitem(last=False))
+                self._remove(next(iter(self._entries)))
+            return loaded
 
-
-def _size(path: str, history: History) -> int:
-    return OVERHEAD + len(path) + len(history.events)
+    def _remove(self, path: str) -> None:
+        if entry := self._entries.pop(path, None):
+            self._size -= entry[1]

@@ -1,6 +1,5 @@
 """The requests that both clients make."""
 
-import json
 import re
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -11,7 +10,6 @@ from uuid import uuid4
 
 import httpx
 
-from ._cache import History
 from ._connections import Line
 from ._errors import PROBLEM, ConflictError, OutcomeUnknownError, RejectedError, UnavailableError
 from ._events import (
@@ -28,6 +26,7 @@ from ._events import (
     encode_query,
     names,
 )
+from ._history import History, Loaded
 from ._nodes import Nodes, Operation, backoff
 from ._values import Duration, listed, set_duration, to_json
 
@@ -150,49 +149,47 @@ class Pages:
         return Batch([decode(event, self.key) for event in response.json()], response.headers.get("cursor", ""))
 
 
-def load(nodes: Nodes, path: str, key: str) -> Operation[list[StoredEvent]]:
+def load(nodes: Nodes, path: str, key: str, command: str) -> Operation[Loaded]:
     """Returns a whole stream, and reads only the events that the cache lacks."""
     cache, deadline = nodes._cache(), time.monotonic() + nodes._timeout
     known = cache.get(path)
-    while (history := (yield from _extend(nodes, path, known))) is None:
-        if not known.events and time.monotonic() > deadline:
+    while (read := (yield from _read_rest(nodes, path, key, known))) is None:
+        if not known.size and time.monotonic() > deadline:
             raise UnavailableError(f"stream {key} was truncated during each read, or a proxy changes its ETag")
-        cache.put(path, known := History())
-    events = [decode(event, key) for event in json.loads(b"[%b]" % history.events)]
-    cache.put(path, history._replace(version=events[-1].version if events else -1))
-    return events
+        cache.forget(path)
+        known = History()
+    return cache.extend(path, *read, command)
 
 
-def _extend(nodes: Nodes, path: str, known: History) -> Operation[History | None]:
-    """Reads to the stream's end. It returns None if the events in hand have turned out to be outdated."""
-    origin, parts = known.origin, [known.events] if known.events else []
-    pages = Pages(nodes, path, f"from={known.version + 1}" if parts else "")
+def _read_rest(nodes: Nodes, path: str, key: str, known: History) -> Operation[tuple[History, list[StoredEvent]] | None]:
+    """Returns a history and the events from its end to the stream's. It returns None if the events in hand are outdated."""
+    origin, events = known.origin, list[StoredEvent]()
+    pages = Pages(nodes, path, f"from={known.version + 1}" if known.size else "")
     while pages.query:
         try:
             response = yield from pages.fetch()
         except RejectedError as error:
-            if known.events or parts and error.kind == "stream-truncated":
+            if known.size or events and error.kind == "stream-truncated":
                 return None
             if error.kind != "no-stream":
                 raise
-            return History()
+            return History(), []
         # The tag is the version, a hyphen, and the topic's ID with its history. Some proxies add the encoding.
         tag = re.sub('(-(gzip|br|zstd))?"$', "", response.headers.get("etag", "").partition("-")[2])
         previous, origin = origin, tag and f"{tag} {response.headers.get('stream-start', '0')}"
-        if parts and origin != previous:
+        if (known.size or events) and origin != previous:
             return None
-        if part := response.content.strip().removeprefix(b"[").removesuffix(b"]").strip():
-            parts.append(part)
-    return History(origin, b",".join(parts))
+        events += (decode(event, key) for event in response.json())
+    return known if known.size else History(origin), events
 
 
 class Command:
     """The steps before and after a decision. Each returns the command's result, once there is one."""
 
-    def __init__(self, nodes: Nodes, path: str, id: str, allow_truncated: bool) -> None:
+    def __init__(self, nodes: Nodes, path: str, key: str, id: str, allow_truncated: bool) -> None:
         if not isinstance(id, str) or not id:
             raise ValueError("a command needs a string as its id, which stays the same when it is repeated")
-        self.nodes, self.path, self.id, self.allow_truncated = nodes, path, id, allow_truncated
+        self.nodes, self.path, self.key, self.id, self.allow_truncated = nodes, path, key, id, allow_truncated
         self.deadline, self.version, self.conflicts = time.monotonic() + nodes._timeout, -1, 0
         self._line: Line[Any] | None = None
 
@@ -207,16 +204,15 @@ class Command:
         """The time behind other commands of this process does not count towards the timeout."""
         self.deadline = time.monotonic() + self.nodes._timeout
 
-    def find(self, history: list[StoredEvent]) -> Appended | None:
+    def find(self, history: Loaded) -> Appended | None:
         if self._line:
             self._line.moved = time.monotonic()
-        for event in reversed(history):
-            if event.id.startswith(self.id) and re.fullmatch("/[0-9]+", event.id[len(self.id) :]):
-                return Appended(event.version, True)
-        if history and history[0].version and not self.allow_truncated:
-            title = f"stream {history[0].key} is truncated: pass allow_truncated to decide on the rest"
+        if history.handled is not None:
+            return Appended(history.handled, True)
+        if history.start and not self.allow_truncated:
+            title = f"stream {self.key} is truncated: pass allow_truncated to decide on the rest"
             raise RejectedError(410, {"type": PROBLEM + "stream-truncated", "title": title})
-        self.version = history[-1].version if history else -1
+        self.version = history.version
         return None
 
     def store(self, events: Iterable[Event]) -> Operation[Appended | None]:

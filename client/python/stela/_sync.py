@@ -190,11 +190,11 @@ class Stream:
         The events get the ids `id/0`, `id/1` and so on, so a command takes effect once in a stream, whoever repeats it.
         A truncated stream has forgotten its earlier commands, and needs `allow_truncated`.
         """
-        command = operations.Command(self._client, self._path, id, allow_truncated)
+        command = operations.Command(self._client, self._path, self.key, id, allow_truncated)
         with ExitStack() as held:
             while True:
-                history = self._client._run(operations.load(self._client, self._path, self.key))
-                if result := command.find(history) or self._client._run(command.store(decide(history))):
+                history = self._client._run(operations.load(self._client, self._path, self.key, id))
+                if result := command.find(history) or self._client._run(command.store(decide(history.events))):
                     return result
                 if command.conflicts == 1:  # Competing commands take turns, or each round would have only one winner.
                     line = self._client._connections().lines.setdefault(self._path, Line(threading.Semaphore()))

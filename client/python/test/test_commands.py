@@ -1,5 +1,8 @@
 """A command reads only the events that its process has not seen."""
 
+import copy
+import pickle
+from collections.abc import Callable
 from typing import Any
 from unittest.mock import patch
 
@@ -7,6 +10,7 @@ from support import PATIENCE, Case, Proxy, api, both, done
 
 from stela import Client, Event, RejectedError, StoredEvent
 from stela._connections import Line
+from stela._history import History, Loaded, _unpack
 from stela._operations import Command
 
 
@@ -51,6 +55,56 @@ class Commands(Case):
         self.decide()[0][0]["n"] = 2
         self.assertEqual(self.decide(), ([{"n": 1}], 0))
 
+    def history(self) -> list[StoredEvent]:
+        """Returns a decision's history, without having used it."""
+
+        def keep(history: list[StoredEvent]) -> list[Event]:
+            kept.append(history)
+            return []
+
+        kept: list[list[StoredEvent]] = []
+        done(self.reader.topic(self.name).stream("a").handle("c", keep))
+        return kept[0]
+
+    @both
+    def test_command_decodes_only_the_events_that_it_uses(self) -> None:
+        self.append(*range(100))
+        self.history()
+        with patch("stela._history._unpack", wraps=_unpack) as unpack:
+            history = self.history()
+            self.append(100)
+            self.assertEqual(len(self.history()), 101)
+            self.assertEqual((len(history), next(iter(history)).data, next(reversed(history)).data), (100, 0, 99))
+            self.assertIs(history[-1], history[99:][0])
+        self.assertEqual(unpack.call_count, 2)
+
+    def test_history_works_like_a_list_of_its_own(self) -> None:
+        done(self.topic.stream("a").append("any", [Event("t", {"n": [1]}, tags=["x"]), Event("t", b"\xff"), Event("t", 2**70)]))
+        uses: list[Callable[[Any], object]] = [
+            lambda h: (h[0].data["n"].append(2), h[0].tags.clear(), h[0].attributes.clear(), h[1].__setattr__("type", "u")),
+            lambda h: (isinstance(h, list), bool(h), h[::-1], h[5:], h[1] in h, h.index(h[2])),
+            lambda h: ([0] + h, h + [0], h + h, h * 2, h.copy(), repr(h)),
+            lambda h: (copy.copy(h).pop(), copy.deepcopy(h), pickle.loads(pickle.dumps(h))),
+            lambda h: (h.pop(0), h.append(1), h.reverse(), len(h), h[0]),
+            lambda h: h.sort(key=lambda event: -event.version),
+            lambda h: [h.pop() for _ in h],
+            lambda h: None,
+        ]
+        for use in uses:
+            history, plain = self.history(), list(self.topic.stream("a").read())
+            self.assertEqual(use(history), use(plain))
+            self.assertEqual(plain, history)
+        with self.assertRaises(IndexError):
+            self.history()[3]
+
+    def test_commands_that_have_read_the_same_events_add_them_once(self) -> None:
+        events = [StoredEvent("t", id=id, version=n, offset=n) for n, id in enumerate(["a/1/0", "a/1/1", "a/x", "b\n/0"])]
+        history = History("origin")
+        for read in events[:2], events, events[:3]:
+            history.extend(read)
+        self.assertEqual(history.view("a/1", {}), (events, 0, 3, 1))
+        self.assertEqual([history.view(id, {}).handled for id in ("a", "b", "b\n")], [None, None, 3])
+
     @both
     def test_erasure(self) -> None:
         self.append("secret", "kept")
@@ -78,13 +132,13 @@ class Commands(Case):
             self.assertEqual([self.decide(key)[1] for key in "abacab"], reads)
 
     def test_command_waits_for_its_turn_as_long_as_the_line_moves(self) -> None:
-        line, (first, second) = Line(None), (Command(self.client, "path", id, False) for id in "12")
+        line, (first, second) = Line(None), (Command(self.client, "path", "key", id, False) for id in "12")
         with patch("stela._operations.time") as clock:
             clock.monotonic.return_value = 0
             next(first.waits(line))
             waits = second.waits(line)
             for _ in range(3):
-                first.find([])
+                first.find(Loaded([], 0, -1, None))
                 self.assertEqual(next(waits), PATIENCE)
                 clock.monotonic.return_value += PATIENCE
             self.assertIsNone(next(waits, None))

@@ -4,23 +4,14 @@ import { performance } from 'node:perf_hooks';
 import { atMost } from './clock.js';
 import type { Connection } from './connection.js';
 import { isKind, RejectedError } from './errors.js';
-import type { WireEvent } from './events.js';
+import { decode, type StoredEvent, type WireEvent } from './events.js';
+import { History } from './history.js';
 import { parse } from './json.js';
-
-/** A prefix of a stream. It never changes, so concurrent commands can share it. */
-interface Prefix {
-  /** The responses stay text, because a program may modify the events that it gets. */
-  readonly pages: readonly string[];
-  readonly nextVersion: number;
-  /** Names the topic, the cluster's history and the stream's start. An erasure, a truncation and a restore change it. */
-  readonly origin: string;
-  readonly bytes: number;
-}
 
 export class Histories {
   /** The keys are the streams' paths. The least recently used comes first. */
-  readonly #prefixes = new Map<string, Prefix>();
-  /** The sum over all prefixes, which is at most maxBytes. */
+  readonly #entries = new Map<string, { history: History; bytes: number }>();
+  /** The sum over all entries, which is at most maxBytes. */
   #bytes = 0;
   /** For each contended stream, the end of the last command's turn, and when a command last got as far as its decision. */
   readonly #lines = new Map<string, { last: Promise<void>; moved: number }>();
@@ -28,13 +19,13 @@ export class Histories {
   constructor(private connection: Connection, private maxBytes: number) {}
 
   /** Returns all events of a stream. It always asks the cluster, which also confirms the remembered ones. */
-  async load(path: string): Promise<WireEvent[]> {
-    for (let known = this.#prefixes.get(path); ; known = undefined) {
+  async load(path: string, key: string): Promise<History> {
+    for (let known = this.#entries.get(path)?.history; ; known = undefined) {
       try {
-        const events = await this.#extend(path, known);
-        if (events) return events;
+        const history = await this.#extend(path, key, known);
+        if (history) return history;
       } catch (error) {
-        if (!known && isKind(error, 'no-stream')) return [];
+        if (!known && isKind(error, 'no-stream')) return new History();
         if (!known || !(error instanceof RejectedError)) throw error;
       }
       this.#forget(path);
@@ -66,37 +57,36 @@ export class Histories {
   }
 
   /** Returns undefined if the stream's origin has changed. */
-  async #extend(path: string, known?: Prefix): Promise<WireEvent[] | undefined> {
-    const query = new URLSearchParams({ limit: '1000', ...(known && { from: String(known.nextVersion) }) });
-    const pages = [...(known?.pages ?? [])];
+  async #extend(path: string, key: string, known?: History): Promise<History | undefined> {
+    const query = new URLSearchParams({ limit: '1000', ...(known && { from: String(known.version + 1) }) });
+    const pages: [StoredEvent[], number][] = [];
     let origin = known?.origin;
-    let bytes = known?.bytes ?? path.length;
     for await (const { response: { headers }, text } of this.connection.pages(path, query)) {
       const tag = /-(.*)/.exec(headers.get('etag') ?? '')?.[1];
       const present = tag ? `${tag} ${headers.get('stream-start') ?? 0}` : '';
       if (present !== (origin ??= present)) return undefined;
-      if (text.trim() === '[]') continue;
-      pages.push(text);
-      bytes += Buffer.byteLength(text);
+      pages.push([parse<WireEvent[]>(text).map((event) => decode(event, key)), Buffer.byteLength(text)]);
     }
-    const events = pages.flatMap((page) => parse<WireEvent[]>(page));
-    const last = events.at(-1);
+    // A page may end within an append, so other commands get all pages at once.
+    const history = known ?? new History(origin);
+    for (const page of pages) history.extend(...page);
     this.#forget(path);
-    if (origin && last && bytes <= this.maxBytes) this.#remember(path, { pages, origin, bytes, nextVersion: Number(last.sequence) + 1 });
-    return events;
+    const bytes = path.length + history.bytes;
+    if (origin && history.version >= 0 && bytes <= this.maxBytes) this.#remember(path, history, bytes);
+    return history;
   }
 
-  #remember(path: string, prefix: Prefix): void {
-    this.#prefixes.set(path, prefix);
-    this.#bytes += prefix.bytes;
-    for (const oldest of this.#prefixes.keys()) {
+  #remember(path: string, history: History, bytes: number): void {
+    this.#entries.set(path, { history, bytes });
+    this.#bytes += bytes;
+    for (const oldest of this.#entries.keys()) {
       if (this.#bytes <= this.maxBytes) break;
       this.#forget(oldest);
     }
   }
 
   #forget(path: string): void {
-    this.#bytes -= this.#prefixes.get(path)?.bytes ?? 0;
-    this.#prefixes.delete(path);
+    this.#bytes -= this.#entries.get(path)?.bytes ?? 0;
+    this.#entries.delete(path);
   }
 }

@@ -116,14 +116,14 @@ export class Stream<Data = unknown> {
 
   /** Returns the conflict of its own append, to tell it from one that decide throws. */
   async #attempt(id: string, decide: Decide<Data>, allowTruncated: boolean): Promise<Handled | ConflictError> {
-    const history = (await this.#histories.load(this.#path)).map((event) => decode<Data>(event, this.key));
-    const earlier = history.findLast((event) => event.id.startsWith(id) && /^\/\d+$/.test(event.id.slice(id.length)));
-    if (earlier) return { version: earlier.version, duplicate: true };
-    if (history[0]?.version && !allowTruncated) {
+    const history = await this.#histories.load(this.#path, this.key);
+    const earlier = history.versionOf(id);
+    if (earlier !== undefined) return { version: earlier, duplicate: true };
+    if (history.start > 0 && !allowTruncated) {
       throw new RejectedError(410, { type: 'urn:stela:problem:stream-truncated', title: `stream ${this.key} is truncated: pass allowTruncated to decide on the rest` });
     }
-    const version = history.at(-1)?.version ?? -1;
-    const events = listed(await decide(history));
+    const { version } = history; // Other commands may extend the history during the decision.
+    const events = listed(await decide(history.view()));
     if (events.some((event) => event.id)) throw new TypeError('decide must return events without ids');
     if (events.length === 0) return { version, duplicate: false };
     try {

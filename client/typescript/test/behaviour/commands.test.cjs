@@ -1,3 +1,4 @@
+const { inspect } = require('node:util');
 const { api, connect, eventually, times, watched } = require('./setup.cjs');
 const { stopTime, watchPauses } = require('./time.cjs');
 
@@ -58,6 +59,47 @@ test.each(['"1-restored"', ''])('a command reads everything again when the entit
   proxy.headers = { etag };
   expect(await seen(topic, 'a')).toEqual([1, 2]);
   expect(starts(proxy)).toEqual([0, 2, 0]);
+});
+
+/** Returns a decision's history, without having used it. */
+async function historyOf(stream) {
+  let kept;
+  await stream.handle('look', (history) => {
+    kept = history;
+    return [];
+  });
+  return kept;
+}
+
+test('a history works like an array of its own', async () => {
+  const stream = (await watched()).topic.stream('a');
+  await stream.append('none', [{ type: 't', data: JSON.parse('{"n":[1],"__proto__":{"m":1}}'), tags: ['x'] }, { type: 't', data: Buffer.of(255) }, { type: 't', data: 2n ** 70n }]);
+  const uses = [
+    (h) => [h[0].data.n.push(2), h[0].data.__proto__.m++, h[0].tags.pop(), (h[0].attributes.x = 1), h[1].data.fill(0), (h[2].type = 'u')],
+    (h) => [Array.isArray(h), h.length, h.at(-1), h[3], h[-1], h['01'], h[''], 2 in h, 3 in h, h.indexOf(h[1]), [].concat(h), [...h], h.slice(1)],
+    (h) => [h.shift(), h.push(1), h.reverse().length, h[0]],
+    (h) => h.sort((a, b) => b.version - a.version).length,
+    (h) => [(h.length = 1), (h.length = 2), h[1], delete h[0], h[0]],
+    (h) => Object.entries(h),
+    (h) => Object.freeze(h)[1],
+    (h) => inspect(h).includes('version: 2'),
+    () => {},
+  ];
+  for (const use of uses) {
+    const [history, plain] = [await historyOf(stream), []];
+    for await (const event of stream.read()) plain.push(event);
+    expect(inspect([use(history), [...history]], { depth: 9 })).toBe(inspect([use(plain), [...plain]], { depth: 9 }));
+  }
+});
+
+test('a command parses no remembered event, and its history does not grow later', async () => {
+  const { topic } = await remembered();
+  const parse = jest.spyOn(JSON, 'parse');
+  const earlier = await historyOf(topic.stream('a'));
+  expect(parse.mock.calls.filter(([text]) => text.includes('specversion'))).toEqual([]);
+  await topic.stream('a').append(1, events(3));
+  expect(await times(2, () => seen(topic, 'a'))).toEqual([[1, 2, 3], [1, 2, 3]]);
+  expect(earlier.map(({ data }) => data.n)).toEqual([1, 2]);
 });
 
 test('concurrent commands on one stream all succeed', async () => {
