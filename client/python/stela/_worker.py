@@ -21,6 +21,7 @@ from ._failures import causes, describe, is_from_submit, members
 from ._handlers import Handlers, Interrupted, Job, Outcome
 from ._jobs import Reject, is_early
 from ._nodes import Nodes, Operation, T, logger
+from ._outcomes import Outcomes
 from ._queue import Queue
 from ._threads import Threads, check_real_threads
 from ._values import Duration, seconds
@@ -61,7 +62,7 @@ class Worker:
         # The requests block threads, because asyncio cannot resolve host names once the main thread has ended.
         self._connections, self._requests, self._context = Connections(nodes, MAX_REQUESTS), Threads(MAX_REQUESTS), copy_context()
         self._jobs: dict[asyncio.Task[None], Job] = {}
-        self._path, self._lock = queue.path, 0.0
+        self._path, self._lock, self._outcomes = queue.path, 0.0, Outcomes(self._acknowledge)
         self._stopping = self._exiting = self._has_warned = False
         self._first_return = self._last_return = -math.inf
 
@@ -135,7 +136,7 @@ class Worker:
         self._lock = received["lockMs"] / 1000
         for wire in received["messages"]:
             if self._stopped():
-                await self._settle(wire["receipt"], "return")
+                await self._outcomes.settle(wire["receipt"], "return")
             elif wire.get("alone"):
                 await self._start_alone(wire, busy)
             else:
@@ -167,16 +168,24 @@ class Worker:
             self._first_return, self._last_return = now if now - self._last_return > 3600 else self._first_return, now
             patience = 1 + (now - self._first_return) / 4
             if any(now - job.started > patience for job in self._jobs.values()):
-                return await self._settle(receipt, "return", retryAfter={receipt: 2})
-            await self._settle(receipt, "return")
+                return await self._outcomes.settle(receipt, "return", retryAfter=2)
+            await self._outcomes.settle(receipt, "return")
             while self._jobs and not self._stopped() and time.monotonic() < now + patience:
                 await self._await_at_most(0, 0.25)
 
     async def _process(self, job: Job) -> None:
-        renewal = asyncio.create_task(self._renew(job))
+        renewal: asyncio.Handle | asyncio.Task[None]
+
+        def begin_renewals() -> None:
+            nonlocal renewal
+            renewal = asyncio.create_task(self._renew(job, ends))
+
+        # Most jobs end before their first renewal, and a timer costs less than a task.
+        ends, wait = job.started + self._lock, self._handlers.renewals[job] - time.monotonic()
+        renewal = asyncio.get_running_loop().call_later(wait, begin_renewals)
         try:
             if (error := await self._handle(job)) is None:
-                await self._settle(job.receipt, "accept")
+                await self._outcomes.settle(job.receipt, "accept")
             else:
                 await self._fail(job, error)
         finally:
@@ -194,10 +203,10 @@ class Worker:
             is_closed = self._nodes._closed and any(isinstance(cause, ClosedError) for cause in causes(error))
             is_cut = isinstance(error, Interrupted) or job.cancellation.seen or is_closed or self._exiting
             if unusable or is_cut and not isinstance(error, HandlerTimeout):
-                return await self._settle(receipt, "return")
+                return await self._outcomes.settle(receipt, "return")
         logger.warning("message %s failed", job, exc_info=error)
         if all(isinstance(member, UnavailableError) and member._client_id == id(self._nodes) for member in errors):
-            return await self._settle(receipt, "return", retryAfter={receipt: 2})  # An outage is not the job's fault.
+            return await self._outcomes.settle(receipt, "return", retryAfter=2)  # An outage is not the job's fault.
         # Any other error after a close may be its cause or its effect, so the queue repeats the attempt, but not for ever.
         is_closing = self._nodes._closed and not isinstance(error, HandlerTimeout)
         if not is_rejected and (is_closing or await self._shares_breakage(job, error)):
@@ -205,8 +214,8 @@ class Worker:
             with suppress(StelaError):
                 return await self._acknowledge({"return": [receipt], "errors": {receipt: describe(error)}})
             # An earlier release rejects that request, so the jobs at least come back at different times.
-            return await self._settle(receipt, "return", retryAfter={receipt: round(random.uniform(1, 5), 3)})
-        await self._settle(receipt, "reject" if is_rejected else "release", errors={receipt: describe(error)})
+            return await self._outcomes.settle(receipt, "return", retryAfter=round(random.uniform(1, 5), 3))
+        await self._outcomes.settle(receipt, "reject" if is_rejected else "release", errors=describe(error))
 
     async def _shares_breakage(self, job: Job, error: BaseException) -> bool:
         """A pool that loses a process fails all its calls, and does not say which of them that process had."""
@@ -252,10 +261,10 @@ class Worker:
         timeout.__cause__ = None if isinstance(error, Interrupted) else error  # Its traceback shows where the handler was.
         return timeout
 
-    async def _renew(self, job: Job) -> None:
-        ends, renewals = job.started + self._lock, self._handlers.renewals
-        while (now := time.monotonic()) < ends:
-            await asyncio.sleep(min(renewals[job], ends) - now)
+    async def _renew(self, job: Job, ends: float) -> None:
+        """Asks at least once, because only the queue knows whether a late renewal is too late."""
+        renewals = self._handlers.renewals
+        while True:
             sent = time.monotonic()
             try:
                 await self._acknowledge({"renew": [job.receipt]}, max(0.1, ends - sent))
@@ -263,21 +272,12 @@ class Worker:
             except Exception as error:
                 if isinstance(error, RejectedError) and error.kind == "stale-receipt":
                     break
-            renewals[job] = time.monotonic() + self._lock / 3
+            renewals[job] = (now := time.monotonic()) + self._lock / 3
+            if now >= ends:
+                break
+            await asyncio.sleep(min(renewals[job], ends) - now)
         renewals[job] = math.inf
         self._handlers.cancel(job)
-
-    async def _settle(self, receipt: str, outcome: str, **details: object) -> None:
-        try:
-            try:
-                await self._acknowledge({outcome: [receipt], **details})
-            except RejectedError as error:
-                if error.status not in (400, 501):
-                    raise
-                # An earlier release takes nothing else.
-                await self._acknowledge({"release" if outcome == "return" else outcome: [receipt]})
-        except StelaError as error:
-            logger.warning("a message may be delivered again: %s", error)
 
     async def _acknowledge(self, body: object, timeout: float | None = None) -> None:
         response = await self._run(self._nodes._send("POST", self._path + "/acknowledge", body, timeout=timeout))

@@ -7,25 +7,26 @@ export async function pause(milliseconds: number, signal?: AbortSignal): Promise
   await sleep(Math.max(0, milliseconds), undefined, { signal }).catch(() => {});
 }
 
+/** A reason for a signal that only ends waits. Without one, each abort would capture a stack trace. */
+export const over = new Error('the wait is over');
+
 /** Waits for a promise, but no longer than the limit. */
 export async function atMost(limit: number, promise: Promise<unknown>): Promise<void> {
   const done = new AbortController();
-  await Promise.race([promise, pause(limit, done.signal)]).finally(() => done.abort());
+  await Promise.race([promise, pause(limit, done.signal)]).finally(() => done.abort(over));
 }
 
 /** Node.js runs a timer with a longer delay at once. */
 const maxDelay = 2 ** 31 - 1;
 
-/** Calls the action after some milliseconds, unless the signal aborts first. */
-export function after(milliseconds: number, signal: AbortSignal, action: () => void): void {
-  if (signal.aborted) return;
-  const cancel = () => clearTimeout(timer);
-  const timer = setTimeout(() => {
-    signal.removeEventListener('abort', cancel);
-    if (milliseconds > maxDelay) after(milliseconds - maxDelay, signal, action);
-    else action();
-  }, Math.min(milliseconds, maxDelay));
-  signal.addEventListener('abort', cancel);
+/** Calls the action after some milliseconds, and returns a function that cancels the call. */
+export function after(milliseconds: number, action: () => void): () => void {
+  let timer: NodeJS.Timeout | undefined;
+  const wait = (left: number) => {
+    timer = setTimeout(() => (left > maxDelay ? wait(left - maxDelay) : action()), Math.min(left, maxDelay));
+  };
+  if (milliseconds !== Infinity) wait(Math.max(0, milliseconds));
+  return () => clearTimeout(timer);
 }
 
 /** Returns a random wait that grows with the number of failures. */

@@ -1,9 +1,10 @@
 // Sends requests to whichever node serves them.
 
-import { fetch, type Dispatcher, type Response } from 'undici';
+import { fetch, type Dispatcher } from 'undici';
 import { only } from './arguments.js';
 import { atMost, backoff, pause, RequestClock } from './clock.js';
 import { ConflictError, isKind, OutcomeUnknownError, RejectedError, rejection, UnavailableError } from './errors.js';
+import { exchange, type Response } from './exchange.js';
 import { stringify } from './json.js';
 import type { ClientOptions } from './options.js';
 import { Pool } from './pool.js';
@@ -218,9 +219,9 @@ export class Connection {
     if (method !== 'POST') signal?.addEventListener('abort', stop);
     if (!method && signal?.aborted) stop();
     try {
-      // A redirect would turn an append into a read that succeeds.
-      const init = { ...content, method, signal: abort.signal, redirect: 'manual' } as const;
-      const response = await fetch(`${this.#nodes[node]}/v1${path}`, init);
+      const [url, init] = [`${this.#nodes[node]}/v1${path}`, { ...content, signal: abort.signal }];
+      // Only a read needs fetch, for a body that is live or compressed. Neither follows a redirect, which would turn an append into a read.
+      const response: Response = await (method ? exchange(url, method, init) : fetch(url, { ...init, redirect: 'manual' }));
       this.#hasResponded = true;
       const text = live && response.ok ? '' : await response.text();
       if (!response.ok) throw rejection(response.status, text, content.headers.authorization);

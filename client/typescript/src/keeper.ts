@@ -13,10 +13,11 @@ let route;
 let failures = 0;
 
 parentPort.on('message', (message) => {
-  const { path, receipt, lock, left, limit } = message;
-  if (!lock) return queues.get(path)?.delete(receipt);
-  if (!queues.has(path)) queues.set(path, new Map());
-  queues.get(path).set(receipt, { lock, due: performance.now() + left - lock / 2, last: performance.now() + Math.min(20 * lock, limit) });
+  for (const { path, receipt, lock, left, limit } of message.reports) {
+    if (!queues.has(path)) queues.set(path, new Map());
+    if (!lock) queues.get(path).delete(receipt);
+    else queues.get(path).set(receipt, { lock, due: performance.now() + left - lock / 2, last: performance.now() + Math.min(20 * lock, limit) });
+  }
   route = message.route;
 });
 
@@ -50,6 +51,8 @@ export class Keeper {
   /** It runs while there are workers, unless the platform forbids threads. */
   #thread?: Thread;
   #workers = 0;
+  /** They go to the thread in one message, by a microtask that is queued before their handlers start. */
+  readonly #reports: object[] = [];
 
   constructor(private connection: Connection) {}
 
@@ -64,11 +67,17 @@ export class Keeper {
 
   /** Reports the duration of a lock, how many milliseconds of it are left, and the handler's time limit. */
   keep(path: string, receipt: string, lock: number, left: number, limit: number): void {
-    this.#thread?.postMessage({ path, receipt, lock, left, limit, route: this.connection.route() });
+    this.#report({ path, receipt, lock, left, limit });
   }
 
   drop(path: string, receipt: string): void {
-    this.#thread?.postMessage({ path, receipt });
+    this.#report({ path, receipt });
+  }
+
+  #report(report: object): void {
+    if (!this.#thread || this.#reports.push(report) > 1) return;
+    // A test runner's fake timers would replace queueMicrotask.
+    void Promise.resolve().then(() => this.#thread?.postMessage({ reports: this.#reports.splice(0), route: this.connection.route() }));
   }
 
   #start(): void {

@@ -1,11 +1,12 @@
 import { performance } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { after, atMost, pause } from './clock.js';
+import { after, atMost, over, pause } from './clock.js';
 import { segment, type Connection } from './connection.js';
-import { isKind, RejectedError, UnavailableError } from './errors.js';
+import { isKind, UnavailableError } from './errors.js';
 import { describe, members } from './failures.js';
 import { parse } from './json.js';
 import type { Keeper } from './keeper.js';
+import { Outcomes } from './outcomes.js';
 
 /** A handler throws it to give up a message at once, without further attempts. */
 export class Reject extends Error {}
@@ -53,13 +54,14 @@ export interface WorkOptions {
 
 type Encoded = Partial<Record<'name' | 'key' | 'keyBase64' | 'value' | 'valueBase64', string | null>>;
 type Delivery = Encoded & Pick<Message, 'partition' | 'offset' | 'deliveries' | 'transaction'> & { headers: Encoded[]; receipt: string; alone?: boolean; spare?: boolean };
-type Outcome = 'accept' | 'release' | 'reject' | 'return';
 
 interface Job {
   delivery: Delivery;
   started: number;
   abort: AbortController;
   abandon?: (reason: Error) => void;
+  /** Cancels the timers that watch the handler. */
+  unwatch?: () => void;
   /** The handler has read the message's signal, so it may return before its work is done. */
   isWatching?: boolean;
   /** It is set once the handler has run for longer than its limit. */
@@ -102,8 +104,7 @@ export class Worker<Data> {
   readonly #stop = new AbortController();
   readonly #stopped = this.#stop.signal;
   readonly #path: string;
-  /** The outcomes that are on their way to the queue. */
-  readonly #settling = new Set<Promise<void>>();
+  readonly #outcomes = new Outcomes((body) => this.#acknowledge(body), (message) => this.connection.warn(message));
   /** Resolves when the next handler may start. */
   #starts = Promise.resolve();
   #isClosing = false;
@@ -160,9 +161,9 @@ export class Worker<Data> {
 
   async #awaitAtMost(jobs: number, limit: number): Promise<boolean> {
     for (const deadline = performance.now() + limit; this.#jobs.size > jobs && performance.now() < deadline; ) {
-      const woken = new AbortController();
-      this.#wake = () => woken.abort();
-      await pause(Math.min(60_000, deadline - performance.now()), woken.signal);
+      let cancel = () => {};
+      await new Promise<void>((wake) => (cancel = after(deadline - performance.now(), (this.#wake = wake))));
+      cancel();
     }
     return this.#jobs.size <= jobs;
   }
@@ -207,7 +208,7 @@ export class Worker<Data> {
       this.#returned = { first: now - this.#returned.last > 3_600_000 ? now : this.#returned.first, last: now };
       const patience = 1000 + (now - this.#returned.first) / 4;
       const hasLongJob = jobs.some((job) => now - job.started > patience);
-      await this.#settle(delivery.receipt, 'return', hasLongJob ? { retryAfter: { [delivery.receipt]: 2 } } : {});
+      await this.#outcomes.settle(delivery.receipt, 'return', hasLongJob ? { retryAfter: 2 } : undefined);
       while (!hasLongJob && !this.#stopped.aborted && performance.now() < now + patience && !(await this.#awaitAtMost(0, 250)));
     }
   }
@@ -220,14 +221,15 @@ export class Worker<Data> {
     try {
       await new Promise((resolve, reject) => {
         job.abandon = reject;
-        this.#startInTurn(() => void this.#call(job, settled.signal).then(resolve, reject));
+        this.#startInTurn(() => void this.#call(job).then(resolve, reject));
       });
       if (job.isWatching) job.abort.signal.throwIfAborted();
-      await this.#settle(delivery.receipt, 'accept');
+      await this.#outcomes.settle(delivery.receipt, 'accept');
     } catch (error) {
       await this.#fail(job, error);
     } finally {
-      settled.abort();
+      settled.abort(over);
+      job.unwatch?.();
       this.#jobs.delete(job);
       this.#wake();
     }
@@ -236,14 +238,14 @@ export class Worker<Data> {
   /** Uses an attempt only if the job may be at fault. */
   async #fail(job: Job, error: unknown): Promise<void> {
     const { receipt, partition, offset } = job.delivery;
-    if (job.abort.signal.reason === this.#shutdown) return this.#settle(receipt, 'return');
+    if (job.abort.signal.reason === this.#shutdown) return this.#outcomes.settle(receipt, 'return');
     const errors = members(error);
     const reason = describe(job.timeout && error !== job.timeout ? new Error(job.timeout.message, { cause: error }) : error);
     this.connection.warn(`stela: message ${partition}/${offset} failed: ${reason}`);
     if (errors.every((member) => member instanceof UnavailableError && this.connection.outages.has(member))) { // An outage is not the job's fault.
-      return this.#settle(receipt, 'return', { retryAfter: { [receipt]: 2 } });
+      return this.#outcomes.settle(receipt, 'return', { retryAfter: 2 });
     }
-    await this.#settle(receipt, errors.some((member) => member instanceof Reject) ? 'reject' : 'release', { errors: { [receipt]: reason } });
+    await this.#outcomes.settle(receipt, errors.some((member) => member instanceof Reject) ? 'reject' : 'release', { errors: reason });
   }
 
   /** Starts handlers one by one. After one has blocked, the finished jobs are acknowledged before the next one can block. */
@@ -252,11 +254,11 @@ export class Worker<Data> {
       const began = performance.now();
       start();
       await nextTurn();
-      if (performance.now() - began > blocking) await atMost(1000, Promise.all(this.#settling));
+      if (performance.now() - began > blocking) await atMost(1000, Promise.all(this.#outcomes.pending));
     });
   }
 
-  async #call(job: Job, settled: AbortSignal): Promise<void> {
+  async #call(job: Job): Promise<void> {
     job.abort.signal.throwIfAborted();
     const message = messageOf<Data>(job, this.topic);
     const due = String(message.headers['deliver-at']);
@@ -264,29 +266,31 @@ export class Worker<Data> {
       this.#hasWarnedOfDelay = true;
       this.connection.warn(`stela: a delayed job has arrived early: run 'stela queue alter ${this.queue} --delays', or check the clocks`);
     }
-    const returned = new AbortController();
-    settled.addEventListener('abort', () => returned.abort());
-    this.#watch(job, returned.signal);
+    job.unwatch = this.#watch(job);
     try {
       await this.handler(message);
     } finally {
-      returned.abort();
+      job.unwatch();
     }
   }
 
   /** Reports a handler that takes long, and ends one that reaches the time limit, whose lock would otherwise be renewed for ever. */
-  #watch(job: Job, ended: AbortSignal): void {
+  #watch(job: Job): () => void {
     const { partition, offset } = job.delivery;
     const report = (age: number) => {
       this.connection.warn(`stela: message ${partition}/${offset} is still running after ${age / 1000} s; if its handler hangs, set handlerTimeout`);
-      after(age, ended, () => report(2 * age));
+      cancelReport = after(age, () => report(2 * age));
     };
-    after(this.#lock, ended, report.bind(null, this.#lock));
-    after(this.timeLimit, ended, () => {
+    let cancelReport = after(this.#lock, report.bind(null, this.#lock));
+    let cancelLimit = after(this.timeLimit, () => {
       const timeout = (job.timeout = new Error(`the handler timed out after ${this.timeLimit / 1000} s`));
-      after(grace, ended, () => job.abandon?.(timeout));
+      cancelLimit = after(grace, () => job.abandon?.(timeout));
       job.abort.abort(timeout);
     });
+    return () => {
+      cancelReport();
+      cancelLimit();
+    };
   }
 
   async #renew(job: Job, settled: AbortSignal): Promise<void> {
@@ -307,16 +311,6 @@ export class Worker<Data> {
     }
     this.keeper.drop(this.#path, receipt);
     if (!settled.aborted) job.abort.abort(new Error("the message's lock has ended"));
-  }
-
-  async #settle(receipt: string, outcome: Outcome, details: object = {}): Promise<void> {
-    const sent = this.#acknowledge({ [outcome]: [receipt], ...details }).catch((error) => {
-      if (!(error instanceof RejectedError && [400, 501].includes(error.status))) throw error;
-      return this.#acknowledge({ [outcome === 'return' ? 'release' : outcome]: [receipt] }); // An earlier release takes nothing else.
-    }).catch((error) => this.connection.warn(`stela: a message may be delivered again: ${error}`));
-    this.#settling.add(sent);
-    await sent;
-    this.#settling.delete(sent);
   }
 
   async #acknowledge(body: object, timeout?: number, signal?: AbortSignal): Promise<void> {

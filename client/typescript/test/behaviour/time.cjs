@@ -43,7 +43,7 @@ function observe() {
   const { prototype } = require('node:http').ClientRequest;
   const { end } = prototype;
   globalThis.performance.now = () => Atomics.load(time, 0);
-  parentPort.on('message', () => Atomics.add(reported, 0, 1));
+  parentPort.on('message', ({ reports }) => Atomics.add(reported, 0, reports.length));
   prototype.end = function (body) {
     this.on('response', ({ statusCode }) => {
       if (statusCode === 200) Atomics.add(renewed, 0, JSON.parse(body).renew.length);
