@@ -180,7 +180,7 @@ func (c *candidate) checkFlaw(previous *version) error {
 		if old, err := c.registry.parse(c.request, c.state, &previous.content); err != nil && !isSchemaFault(err) {
 			return err
 		} else if err == nil && old.Flaw() != nil {
-			return nil
+			return nil //nolint:nilerr // A subject that has a flaw may keep it.
 		}
 	}
 	if held, err := c.among(c.alike()); held != nil || err != nil {

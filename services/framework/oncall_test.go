@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
 )

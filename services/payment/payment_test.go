@@ -80,7 +80,7 @@ func cancel(test *frameworktest.Case) *frameworktest.Case {
 }
 
 func TestCharge(t *testing.T) {
-	for outcome, want := range map[payment.Outcome]any{charged: captured, payment.Outcome{Kind: payment.Refused, Code: "x"}: declined} {
+	for outcome, want := range map[payment.Outcome]any{charged: captured, {Kind: payment.Refused, Code: "x"}: declined} {
 		ordered(t, outcome, none).WhenCalled().Then(want).WhenCalled().Then()
 	}
 }
@@ -88,10 +88,10 @@ func TestCharge(t *testing.T) {
 // Only a charge of the full amount is captured. Anything else is declined and voided.
 func TestTheProviderDidSomethingElse(t *testing.T) {
 	for outcome, code := range map[payment.Outcome]string{
-		payment.Outcome{Kind: payment.Charged, AmountMinor: 1}:    payment.CodeAmount,
-		payment.Outcome{Kind: payment.Charged, AmountMinor: 2001}: payment.CodeAmount,
-		payment.Outcome{Kind: payment.Charged}:                    payment.CodeAmount,
-		payment.Outcome{Kind: payment.GivenUp, Code: "x"}:         "x",
+		{Kind: payment.Charged, AmountMinor: 1}:    payment.CodeAmount,
+		{Kind: payment.Charged, AmountMinor: 2001}: payment.CodeAmount,
+		{Kind: payment.Charged}:                    payment.CodeAmount,
+		{Kind: payment.GivenUp, Code: "x"}:         "x",
 	} {
 		ordered(t, outcome, payment.Outcome{Kind: payment.Voided}).
 			WhenCalled().Then(event.PaymentDeclined{OrderID: "1", Code: code}, event.PaymentRefundRequested{OrderID: "1", Reason: "payment.declined"}).
@@ -143,7 +143,7 @@ func TestRefundDoesNotWaitForTheCharge(t *testing.T) {
 }
 
 func TestOvertakenOutcomes(t *testing.T) {
-	for _, outcome := range []payment.Outcome{charged, payment.Outcome{Kind: payment.Charged, AmountMinor: 1}, payment.Outcome{Kind: payment.Refused}, payment.Outcome{Kind: payment.GivenUp}} {
+	for _, outcome := range []payment.Outcome{charged, {Kind: payment.Charged, AmountMinor: 1}, {Kind: payment.Refused}, {Kind: payment.GivenUp}} {
 		cancel(ordered(t, outcome, none).WhenSent()).WhenResponded().Then().ThenCalls("1", "psp", payment.Request{Order: "1", Void: true})
 		// An instance of version 0.7 appends these events without ending the call.
 		for _, first := range []any{captured, declined, refund} {

@@ -61,7 +61,9 @@ which no link copies. The command changes nothing.`,
 		} else if config == nil {
 			return command.Usagef("name the other registry with --schema-registry")
 		}
-		c.old = func(ctx context.Context, path string, result any) error { return schemas.Get(ctx, *config, path, result) }
+		c.old = func(ctx context.Context, path string, result any) error {
+			return schemas.Get(ctx, *config, path, result)
+		}
 		return c.run(ctx)
 	})
 }

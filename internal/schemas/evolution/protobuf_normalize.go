@@ -125,10 +125,11 @@ func customOptions(parsed parser.Result) ([]byte, error) {
 		for _, option := range options.(interface {
 			GetUninterpretedOption() []*descriptorpb.UninterpretedOption
 		}).GetUninterpretedOption() {
-			path := string(name) + " "
+			parts := []string{string(name) + " "}
 			for _, part := range option.GetName() {
-				path += "." + strings.TrimPrefix(part.GetNamePart(), ".")
+				parts = append(parts, strings.TrimPrefix(part.GetNamePart(), "."))
 			}
+			path := strings.Join(parts, ".")
 			if option.GetName()[0].GetIsExtension() && !strings.HasPrefix(path, string(name)+" .confluent.") {
 				add(path, parsed.OptionNode(option).GetValue())
 			}

@@ -63,7 +63,7 @@ func meters(ticks int, failure error) *framework.Entity[meter] {
 	return c
 }
 
-func hour(n time.Duration) time.Time { return frameworktest.Start.Add(n * time.Hour) }
+func hour(n int) time.Time { return frameworktest.Start.Add(time.Duration(n) * time.Hour) }
 
 func TestTimerMovesItself(t *testing.T) {
 	frameworktest.For(t, meters(9, nil)).When("a", "start", nil).

@@ -191,7 +191,7 @@ func (w *Worker) startSteps(ctx context.Context) error {
 		}
 		next, w.wasRetry = cmp.Or(retry, next), retry != nil
 		if next == nil || w.stopping.Err() != nil {
-			return nil
+			return nil //nolint:nilerr // A worker that stops begins no attempts, which is no failure.
 		}
 		if err := w.begin(ctx, next, wasOutage); err != nil {
 			return err
