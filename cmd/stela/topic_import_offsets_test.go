@@ -6,6 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/displayonly"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -104,4 +108,26 @@ func TestTopicRestoreKeepsGroupsAndQueues(t *testing.T) {
 	}
 	s.expect(0, "", restore, "imported 0", `group "billing" already has`, `queue "workers" already has`)
 	s.expect(0, "", "topic restore jobs --from "+location+" "+advice, "imported 0", "billing, workers")
+}
+
+// A service commits its offsets itself, and usually keeps running while one of its inputs is restored.
+func TestTopicRestoreLeavesOutTheGroupsOfServices(t *testing.T) {
+	c := testcluster.Embedded(t, 1)
+	s, location := shellAt(t, c), t.TempDir()
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka(1)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	s.expect(0, exportAt(1, [3]int{0, 5, 1}), "topic import jobs")
+	s.expect(0, "", "group seek billing --topic jobs --to 5")
+	var shown kadm.Offsets
+	shown.Add(kadm.Offset{Topic: "jobs", At: 5, LeaderEpoch: -1, Metadata: displayonly.Metadata})
+	if err := kadm.NewClient(cl).CommitAllOffsets(t.Context(), "payment.payments", shown); err != nil {
+		t.Fatal(err)
+	}
+	s.expect(0, "", "backup create "+location)
+	if got := s.expect(0, "", "topic restore jobs --with-groups --from "+location, "billing"); strings.Contains(got, "payment") {
+		t.Errorf("the restore has changed the group of a service: %s", got)
+	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/transfer"
+	"github.com/stela-db/stela/internal/displayonly"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/backup"
@@ -144,6 +145,7 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 // chooseGroups gives a copy under another name no queue unless asked, because its workers would run the jobs twice.
 func (c *topicRestore) chooseGroups(from *offline.Reader, name, at string) error {
 	groups, err := from.Groups(name)
+	groups = slices.DeleteFunc(groups, isOfService)
 	if c.Topic != name {
 		groups = slices.DeleteFunc(groups, func(g offline.Group) bool { return g.Deleted || g.Redrives })
 	}
@@ -154,6 +156,12 @@ func (c *topicRestore) chooseGroups(from *offline.Reader, name, at string) error
 		fmt.Fprintln(c.Err, cli.NoteLine("the backup also has the topic's groups and queues, such as %q; to restore their positions, repeat the command with --with-groups --at %s", groups[0].Name, at))
 	}
 	return err
+}
+
+// isOfService reports whether a group only displays the lag of a service. That commits its offsets itself, so it
+// need not stop for a restore.
+func isOfService(g offline.Group) bool {
+	return slices.ContainsFunc(g.Positions, func(p offline.Position) bool { return p.Metadata == displayonly.Metadata })
 }
 
 // choosePoint prefers a topic that is gone to the one that has its name now, and names the others.
