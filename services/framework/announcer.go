@@ -86,7 +86,7 @@ func (a *announcer) start(identity string) {
 // announce writes the record if it has news or is getting old.
 func (a *announcer) announce(ctx context.Context) {
 	t, next := a.owner.term.Load(), a.self
-	next.Condition = checkpoints.Condition{State: checkpoints.Ready, ParkedEvents: a.countParkedEvents(t), ParkedInputs: a.core.lot.Inputs()}
+	next.Condition = checkpoints.Condition{State: checkpoints.Ready, ParkedEvents: a.countParkedEvents(t), ParkedInputs: a.core.lot.OnlyInputs()}
 	if a.ready() != nil {
 		next.State = checkpoints.CatchingUp
 	}

@@ -169,6 +169,9 @@ func TestParkedRecordsAreCountedOnce(t *testing.T) {
 				if err != nil || report.Count != n || len(report.Records) != int(n) || core.lot.Count() != n {
 					t.Errorf("%d are parked, %d listed, %d counted, want %d, %v", report.Count, len(report.Records), core.lot.Count(), n, err)
 				}
+				if announced := core.lot.Events() + core.lot.OnlyInputs(); announced != n {
+					t.Errorf("the console would show %d, want %d", announced, n)
+				}
 			}
 			keep := func(r client.Record, reason string) {
 				t.Helper()

@@ -96,6 +96,9 @@ func (l *Lot) Count() int64 {
 	return max(events, events+inputs-twice)
 }
 
+// OnlyInputs returns the number of parked inputs that are not also parked as events.
+func (l *Lot) OnlyInputs() int64 { return max(0, l.Count()-l.Events()) }
+
 // A cached value is computed on demand, once for each change of a Lot. Its zero value is that of an empty Lot.
 type cached[V any] struct {
 	mu      sync.Mutex // guards all below
