@@ -22,7 +22,7 @@ func TestResponseOutlastsItsFailingHandler(t *testing.T) {
 				g.command(0, "a", "bill", "march")
 				g.command(0, "a", "bill", "april")
 				g.awaitStatus(0, func(s Status) bool {
-					return s.PendingCalls == 2 && strings.Contains(s.Detail, `the handler fails for 1 calls of charge, the oldest in stream "a"`)
+					return s.PendingCalls == 2 && strings.Contains(s.Detail, "the handler fails for 1 calls of charge: correct it")
 				})
 				time.Sleep(2 * time.Second)
 				g.must(g.deploy(0, deskRelease[string]{send: respondsWith("second")}.in(g), false))

@@ -11,6 +11,9 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
+// namedInStatus bounds the places of foreign records that a status names.
+const namedInStatus = 3
+
 // countForeignEvent counts a foreign record of a folded topic. If the topic is also an input, the
 // service may have a use for the record, so countForeignInput decides.
 func (c *Core) countForeignEvent(tx *state.Tx, r *client.Record) {

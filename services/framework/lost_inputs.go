@@ -16,12 +16,8 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
-const (
-	// namedInStatus bounds the streams that a status names. The log names all.
-	namedInStatus = 3
-	// searchReportPeriod is the time between the progress reports of a long search.
-	searchReportPeriod = 2 * time.Second
-)
+// searchReportPeriod is the time between the progress reports of a long search.
+const searchReportPeriod = 2 * time.Second
 
 // A lossCheck finds the streams that have decided on inputs which a restore or a recovery has lost. The writer of
 // such an input may write it again, under another id, and it would then take effect twice.
@@ -119,8 +115,8 @@ func appendMissing[T comparable](list []T, element T) []T {
 }
 
 func (c *lossCheck) describe(found *lostInputs) string {
-	return fmt.Sprintf("%d streams, such as %q, have decided on inputs that the log has lost: check the streams that the service's log names, and then run 'confirm-restore --topic %s'",
-		len(found.streams), found.streams[:min(len(found.streams), namedInStatus)], c.definition.Topic)
+	return fmt.Sprintf("%d streams have decided on inputs that the log has lost: check the streams that the service's log names, and then run 'confirm-restore --topic %s'",
+		len(found.streams), c.definition.Topic)
 }
 
 // addTo reports the streams until an operator has settled their loss.

@@ -66,7 +66,7 @@ func (f *fleet) wantLost(from, to int) *jobInstance {
 	time.Sleep(10 * time.Second)
 	succeed(f.t, i.Ready())
 	status := i.Status(f.t.Context())
-	if status.LostInputStreams != to-from || strings.Contains(status.Detail, "confirm-restore --topic jobs") != (to > from) {
+	if status.LostInputStreams != to-from || strings.Contains(status.Detail, "confirm-restore --topic jobs") != (to > from) || strings.Contains(status.Detail, `"`) {
 		f.t.Errorf("the status has %d streams and the detail %q, want %d streams", status.LostInputStreams, status.Detail, to-from)
 	}
 	for n := range f.asked {

@@ -179,16 +179,17 @@ func (s *Status) addTimers(loop *timers.Loop, now time.Time) {
 	failing, oldest := loop.Failing(), loop.Oldest()
 	if failing != nil {
 		s.FailingTimers = failing.Count
-		s.addDetail("timer %s fails and is retried; the service's log says why", failing.Name)
+		s.addDetail("timer %s fails and is retried; the service's 'timers' command says why", failing.Name)
 	}
 	if oldest == nil {
 		return
 	}
 	if s.OverdueSeconds = max(0, now.Sub(oldest.Due).Seconds()); failing == nil && s.OverdueSeconds > 2*maxLag.Seconds() {
-		s.addDetail("timer %s has been due for %.0f s in stream %q", oldest.Declared, s.OverdueSeconds, oldest.Stream)
+		s.addDetail("timer %s has been due for %.0f s; the service's 'timers' command lists it", oldest.Declared, s.OverdueSeconds)
 	}
 }
 
+// addDetail must not get a stream's id or data, because the status needs no Read on the service's topic.
 func (s *Status) addDetail(format string, args ...any) {
 	s.Detail = strings.TrimPrefix(s.Detail+"; "+fmt.Sprintf(format, args...), "; ")
 }

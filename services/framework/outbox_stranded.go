@@ -97,7 +97,6 @@ func (w *strandedWatch) addTo(status *Status, now time.Time) {
 			status.PendingCalls += int64(s.count)
 			status.PendingSeconds = max(status.PendingSeconds, now.Sub(s.since).Seconds())
 		}
-		status.addDetail("%d %ss of %s wait, as in stream %q: deploy a release that declares or retires the %[2]s",
-			s.count, s.Kind.Word(), s.Name, s.stream)
+		status.addDetail("%d %ss of %s wait: deploy a release that declares or retires the %[2]s", s.count, s.Kind.Word(), s.Name)
 	}
 }

@@ -64,7 +64,7 @@ func TestStatusNamesStrandedCalls(t *testing.T) {
 		g.stop(1)
 		g.awaitStatus(0, func(s Status) bool {
 			return s.PendingCalls == 2 && s.PendingSeconds > 15 && s.FailingTimers == 1 &&
-				strings.Contains(s.Detail, `2 calls of charge wait, as in stream "a"`) && strings.Contains(s.Detail, "2 timers of remind wait")
+				strings.Contains(s.Detail, "2 calls of charge wait: deploy") && strings.Contains(s.Detail, "2 timers of remind wait")
 		})
 		g.roll(g.release(gymRelease{}), true)
 		g.expectNoFaults(2)
@@ -136,13 +136,17 @@ func TestEntityWithCallsNeedsNoEvent(t *testing.T) {
 	})
 }
 
-func TestStatusNamesTheOldestStuckCall(t *testing.T) {
+// The status needs no Read on the service's topic, so it leaves the streams to the lists.
+func TestStatusCountsStuckCallsWithoutTheirStreams(t *testing.T) {
 	withGym(t, func(g *gym) {
 		g.losesResponses.Store(true)
 		g.must(g.deploy(0, g.release(gymRelease{}), false))
 		g.command(0, "a", "visit", nil)
 		g.awaitStatus(0, func(s Status) bool {
-			return strings.Contains(s.Detail, `1 calls of charge have no outcome after several attempts, the oldest in stream "a"`)
+			if strings.Contains(s.Detail, `"a"`) {
+				g.t.Fatalf("the status names the stream: %s", s.Detail)
+			}
+			return strings.Contains(s.Detail, "1 calls of charge have no outcome after several attempts")
 		})
 	})
 }
@@ -211,7 +215,7 @@ func TestCallAfterACancelledOneIsSentAtOnce(t *testing.T) {
 		g.must(g.deploy(0, g.release(gymRelease{}), false))
 		g.command(0, "a", "visit", nil)
 		g.command(0, "a", "visit", nil)
-		g.awaitStatus(0, func(s Status) bool { return strings.Contains(s.Detail, `several attempts, the oldest in stream "a"`) })
+		g.awaitStatus(0, func(s Status) bool { return strings.Contains(s.Detail, "1 calls of charge have no outcome") })
 		before := len(g.sent())
 		g.command(0, "a", "cancel", 0)
 		if time.Sleep(time.Second); before != 1 || len(g.sent()) != 2 {

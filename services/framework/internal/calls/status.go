@@ -68,28 +68,27 @@ type Status struct {
 	Details []string
 }
 
-// A tally counts calls and remembers the oldest.
+// A tally counts calls and remembers since when the oldest has waited.
 type tally struct {
-	count  int
-	stream string
-	since  time.Time
+	count int
+	since time.Time
 }
 
-func (t *tally) add(count int, stream string, since time.Time) {
+func (t *tally) add(count int, since time.Time) {
 	if t.count == 0 || since.Before(t.since) {
-		t.stream, t.since = stream, since
+		t.since = since
 	}
 	t.count += count
 }
 
-// Status returns the worker's status.
+// Status returns the worker's status. It names no stream, because it is also for users who may not read them.
 func (w *Worker) Status() (status Status) {
 	const afterSixAttempts = 32 * minBackoff
 	var all, stuck, undecided, unhandled tally
 	b, now := w.backlog, w.now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for stream, it := range b.items {
+	for _, it := range b.items {
 		since := it.found
 		if it.err != nil && !errors.Is(it.err, ErrUndecided) {
 			status.Failing++
@@ -97,15 +96,15 @@ func (w *Worker) Status() (status Status) {
 		if !it.since.IsZero() && it.since.Before(since) { // A restart must not silence an alert.
 			since = it.since
 		}
-		if all.add(it.pending, stream, since); it.unkept != nil || it.isSettled && it.retry.backoff > 0 {
-			undecided.add(1, stream, since)
+		if all.add(it.pending, since); it.unkept != nil || it.isSettled && it.retry.backoff > 0 {
+			undecided.add(1, since)
 		} else if it.retry.backoff >= afterSixAttempts {
-			stuck.add(1, stream, since)
+			stuck.add(1, since)
 		}
 	}
-	for stream, u := range b.unhandled {
-		all.add(u.count, stream, u.since)
-		unhandled.add(u.count, stream, u.since)
+	for _, u := range b.unhandled {
+		all.add(u.count, u.since)
+		unhandled.add(u.count, u.since)
 	}
 	if status.Pending, status.Failing = all.count, status.Failing+unhandled.count; all.count > 0 {
 		status.Oldest = now.Sub(all.since)
@@ -114,15 +113,15 @@ func (w *Worker) Status() (status Status) {
 		status.Queued = now.Sub(cmp.Or(it.notBefore, it.found))
 	}
 	if w.breaker.isOpen() && len(b.retries) > 0 {
-		status.Details = append(status.Details, fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.config.Name))
+		status.Details = append(status.Details, fmt.Sprintf("calls of %s fail and are retried; the service's 'calls' command says why", w.config.Name))
 	}
 	describe := func(t tally, format string) {
 		if t.count > 0 {
-			status.Details = append(status.Details, fmt.Sprintf(format, t.count, w.config.Name, t.stream))
+			status.Details = append(status.Details, fmt.Sprintf(format, t.count, w.config.Name))
 		}
 	}
-	describe(stuck, "%d calls of %s have no outcome after several attempts, the oldest in stream %q")
-	describe(undecided, "the handler fails for %d calls of %s, the oldest in stream %q: correct it, as the service's log says")
-	describe(unhandled, "%d calls of %s were given up and have no handler, the oldest in stream %q: declare one with OnFailure")
+	describe(stuck, "%d calls of %s have no outcome after several attempts")
+	describe(undecided, "the handler fails for %d calls of %s: correct it; the service's 'calls' command has its errors")
+	describe(unhandled, "%d calls of %s were given up and have no handler: declare one with OnFailure")
 	return status
 }
