@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -121,6 +122,7 @@ func (g *globalFlags) aliveService(ctx context.Context, role string) (*framework
 	if err != nil {
 		return nil, command.Usage(err)
 	}
+	address = cmp.Or(g.instance, address)
 	c := framework.NewClient(address, nil, g.security)
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()

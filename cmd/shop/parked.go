@@ -38,8 +38,8 @@ After an upgrade, a service automatically retries its parked events.`,
   shop parked replay order
   shop parked drop order --key 9827 --offset 17`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return g.listParked(cmd.Context(), nil, framework.MaxParkedShown)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return g.listParked(cmd.Context(), args, framework.MaxParkedShown)
 		},
 	}
 	cmd.AddCommand(newParkedList(g), newParkedReplay(g), newParkedDrop(g))

@@ -46,6 +46,19 @@ func TestProcessParked(t *testing.T) {
 	if out, problem, status := s.run("parked"); status != 0 || !strings.Contains(out, "future-1") {
 		t.Errorf("shop parked: status %d, %s%s", status, out, problem)
 	}
+	shop, err := s.gateway.Status(t.Context())
+	s.check(err)
+	for _, service := range shop.Services { // The console prints commands in this form.
+		if role := service.Service; role == "order" || role == "payment" {
+			out, problem, status := s.run("parked", "--service", service.Address)
+			if status != 0 || !strings.Contains(out, role) || role == "payment" && strings.Contains(out, "\norder ") {
+				t.Errorf("parked at the address of %s: status %d, %s%s", role, status, out, problem)
+			}
+			if _, problem, status := s.run("calls", "retry", "--state", "failing", "--reason", "r", "--service", service.Address); status != 0 {
+				t.Errorf("a retry at the address of %s: status %d, %s", role, status, problem)
+			}
+		}
+	}
 	if _, problem, status := s.run("parked", "drop", "order"); status != 2 || !strings.Contains(problem, "which events?") {
 		t.Errorf("drop without a choice: status %d, %s", status, problem)
 	}

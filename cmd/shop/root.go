@@ -46,7 +46,8 @@ type globalFlags struct {
 	Data    string
 	Output  string
 
-	checkGateway bool // only --brokers names a cluster, so the default gateway may serve another one
+	checkGateway bool   // only --brokers names a cluster, so the default gateway may serve another one
+	instance     string // the address of --service, or ""
 }
 
 func newRoot(t terminal) *cobra.Command {
@@ -102,8 +103,9 @@ environment overrides the file.`,
 		}
 		return command.CheckFormat(g.Output)
 	}
-	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), newParked(g), newDigest(g), newRebuild(g), newAudit(g))
-	root.AddCommand(newPending(g, "calls"), newPending(g, "timers"), newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t))
+	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), withInstanceFlag(g, newParked(g)), newDigest(g), newRebuild(g), newAudit(g))
+	root.AddCommand(withInstanceFlag(g, newPending(g, "calls")), withInstanceFlag(g, newPending(g, "timers")))
+	root.AddCommand(newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t))
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)
