@@ -56,7 +56,8 @@ type watchedPartition struct {
 // A watch reads the keys of a partition's new records once for all subscriptions that follow only some of its streams,
 // and wakes those whose streams have grown.
 type watch struct {
-	stop context.CancelFunc
+	stop    context.CancelFunc
+	running sync.WaitGroup
 
 	mu       sync.Mutex // guards all below
 	signals  map[interest]map[signal]struct{}
@@ -81,15 +82,19 @@ func (all *watches) join(topic Topic, partition int32, wanted interest, to signa
 		w = &watch{stop: stop, signals: map[interest]map[signal]struct{}{}, prefixes: map[int]int{}}
 		all.byPartition[id] = w
 		_, end, _ := topic.Offsets(partition) // After an error the watch starts too early, which only costs a wake-up.
-		go w.run(ctx, topic, partition, end)  // ends when the last subscription leaves
+		w.running.Go(func() { w.run(ctx, topic, partition, end) })
 	}
 	w.add(wanted, to)
 	return func() {
 		all.mu.Lock()
-		defer all.mu.Unlock()
-		if w.remove(wanted, to) == 0 {
-			w.stop()
+		isLast := w.remove(wanted, to) == 0
+		if isLast {
 			delete(all.byPartition, id)
+		}
+		all.mu.Unlock()
+		if isLast { // A node closes its index when its subscriptions have ended, so the watch must not read any longer.
+			w.stop()
+			w.running.Wait()
 		}
 	}
 }

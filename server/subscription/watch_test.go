@@ -6,11 +6,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/log/record"
 )
 
 // A wakeCounter is a subscriber that counts its reads and its events.
@@ -80,6 +82,33 @@ func TestAppendWakesOnlyTheSubscribersOfItsStream(t *testing.T) {
 		stop()
 		if all.Wait(); len(scheduler.watches.byPartition) > 0 {
 			t.Error("a watch has outlived its subscriptions")
+		}
+	})
+}
+
+// A slowTopic takes a second for each scan.
+type slowTopic struct {
+	*fakeTopic
+
+	scans atomic.Int32 // in progress
+}
+
+func (s *slowTopic) Scan(context.Context, int32, record.Offset, record.Offset, func(*Event) bool) error {
+	s.scans.Add(1)
+	defer s.scans.Add(-1)
+	time.Sleep(time.Second)
+	return nil
+}
+
+func TestWatchEndsBeforeItsLastSubscription(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		topic := &slowTopic{fakeTopic: newFakeTopic(1)}
+		leave := NewScheduler(1).watches.join(topic, 0, interest{key: "a"}, make(signal, 1))
+		topic.add("b")
+		synctest.Wait()
+		before := topic.scans.Load()
+		if leave(); before != 1 || topic.scans.Load() != 0 {
+			t.Errorf("%d scans before the subscription has left, and %d after it", before, topic.scans.Load())
 		}
 	})
 }
