@@ -27,7 +27,7 @@ func (e *Event) clone() Event {
 
 func (e *Event) equals(o *Event) bool {
 	return e.ID == o.ID && e.Type == o.Type && e.Source == o.Source && e.Subject == o.Subject && e.ContentType == o.ContentType &&
-		e.Time == o.Time && //nolint:staticcheck // A changed zone is a change too.
+		e.Time == o.Time && // Unlike Equal, this also notices a changed zone.
 		e.Version == o.Version && e.Offset == o.Offset && e.Format == o.Format && e.Unchecked == o.Unchecked &&
 		(e.Data == nil) == (o.Data == nil) && bytes.Equal(e.Data, o.Data) && bytes.Equal(e.Record, o.Record) &&
 		slices.Equal(e.Extensions, o.Extensions) && slices.Equal(e.Typed, o.Typed)
