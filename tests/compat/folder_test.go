@@ -53,6 +53,7 @@ func openFolder(t *testing.T, release string, count int) {
 			s.while(func() {
 				got = append(got, s.describe()...)
 				s.run("rebuild", "--all", "--verify")
+				s.run("audit")
 			})
 		}
 		got = slices.DeleteFunc(got, added.MatchString)

@@ -49,7 +49,7 @@ func TestOldPendingCalls(t *testing.T) {
 	})
 	t.Run("through 0.7", func(t *testing.T) {
 		if testing.Short() {
-			t.Skip("needs git and the history")
+			t.Skip("needs git and the history; runs in `make ci`")
 		}
 		p := openParcels(t, pendingArchive("7eb40cdb", "conditions"), "kept")
 		p.finishPending(buildService(t, "parcels", testprogram.Tree(t, lastWithConditions), "conditions.go"))
