@@ -11,7 +11,7 @@ import (
 // A comparison is what the sequencer has learned about the batch that it is checking.
 type comparison struct {
 	sent    record.Batch
-	guessed bool           // see isSame
+	unread  error          // why isSame has guessed
 	reused  *ReusedIDError // the first event that has the id of a stored one without repeating it
 
 	// The contents are read only if digests differ, and then for a whole batch at once.
@@ -19,9 +19,10 @@ type comparison struct {
 	storedContents map[record.Offset]Content
 }
 
-// isSame compares a record with the event at a version of its stream. If that takes a record that cannot be read yet, it
-// guesses and makes Check fail in the end, so that one attempt starts all the downloads that a batch needs. A batch
-// without a second attempt has waited for them already, so the tier has failed, and the result is inDoubt.
+// isSame compares a record with the event at a version of its stream. If that takes a record that cannot be read, it
+// guesses and makes Check fail in the end, so that one attempt starts all the downloads that a batch needs. While any of
+// them runs, the error is ErrLoading. A batch without a second attempt has waited for them already, so the tier has
+// failed, and the result is inDoubt.
 func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, version int64, r *batchRecord, inDoubt bool) (bool, error) {
 	if e.id != r.id && e.id != r.id.withSource(r.source) {
 		return false, nil
@@ -45,8 +46,10 @@ func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, ve
 	switch {
 	case batch.NoRetry && errors.Is(err, apierr.ErrStorage):
 		return inDoubt || erased, nil
-	case errors.Is(err, apierr.ErrLoading):
-		sq.current.guessed = true
+	case errors.Is(err, apierr.ErrStorage):
+		if sq.current.unread == nil || errors.Is(err, apierr.ErrLoading) {
+			sq.current.unread = err
+		}
 		return true, nil
 	}
 	return same && err == nil, err

@@ -1,12 +1,14 @@
 package streams
 
 import (
+	"errors"
 	"fmt"
 	"iter"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 func TestResentEventsReadTheirBatchOnce(t *testing.T) {
@@ -36,6 +38,42 @@ func TestResentEventsReadTheirBatchOnce(t *testing.T) {
 		q.streams.Add(streamKey{1, string(r.Key)}, streamState{recent: []recentEvent{{offset: record.Offset(r.OffsetDelta), id: HashID([]byte("id"))}}})
 		if _, duplicate, err := q.Check(1, sent, batch, 1); !duplicate || err != nil || reads != 1 {
 			t.Fatalf("got duplicate %t after %d reads, want true after one: %v", duplicate, reads, err)
+		}
+	}
+}
+
+// The caller repeats a batch while the error is ErrLoading. If a lost slice hid that, the last attempt of a producer
+// without acks would store the repeats of events that are only slow to load.
+func TestLostEventHidesNoDownload(t *testing.T) {
+	loading, lost := apierr.ErrLoading, fmt.Errorf("lost: %w", apierr.ErrStorage)
+	for _, c := range []struct {
+		reads []error // by offset
+		want  error
+	}{
+		{[]error{lost, loading}, loading},
+		{[]error{loading, lost}, loading},
+		{[]error{lost, loading, lost}, loading},
+		{[]error{lost, lost}, lost},
+	} {
+		reads := 0
+		q := NewSequencer(Config{
+			Completed:   new(atomic.Uint64),
+			ErasedBelow: func(record.Partition, []byte) (int64, error) { return 0, nil },
+			ReadBatch: func(_ record.Partition, offset record.Offset, _ func(record.Batch) error) error {
+				reads++
+				return c.reads[offset]
+			},
+		})
+		batch := &Batch{partitions: 1, count: len(c.reads)}
+		for i := range c.reads {
+			r := record.Record{OffsetDelta: int32(i), Key: fmt.Append(nil, i), Headers: []record.Header{{Key: []byte(HeaderEventID), Value: []byte("id")}}}
+			if rejected := batch.Add(i, &r); rejected != nil {
+				t.Fatal(rejected)
+			}
+			q.streams.Add(streamKey{1, string(r.Key)}, streamState{recent: []recentEvent{{offset: record.Offset(i), id: HashID([]byte("id"))}}})
+		}
+		if _, _, err := q.Check(1, nil, batch, 1); !errors.Is(err, c.want) || reads != len(c.reads) {
+			t.Errorf("%v: got %v after %d reads, want %v after one for each event", c.reads, err, reads, c.want)
 		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/tags"
 )
 
@@ -73,8 +72,8 @@ func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, 
 	} else {
 		original, duplicate, err = sq.checkEach(p, sent, batch, proposal)
 	}
-	if sq.current.guessed {
-		original, duplicate, err = 0, false, apierr.ErrLoading
+	if sq.current.unread != nil {
+		original, duplicate, err = 0, false, sq.current.unread
 	}
 	sq.current = comparison{}
 	if batch.Duplicate = duplicate; err != nil || duplicate {

@@ -28,8 +28,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: the retry of a cold event is not recognized", file: "server/streams/compare.go",
-		from:   "case errors.Is(err, apierr.ErrLoading):",
-		to:     "case errors.Is(err, apierr.ErrLoading): if true { return false, nil }",
+		from:   "case errors.Is(err, apierr.ErrStorage):",
+		to:     "case errors.Is(err, apierr.ErrStorage): if true { return false, nil }",
 		faults: "tier-outage", seeds: 2,
 	},
 	{
