@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -166,13 +167,21 @@ func TestGatesOfPartitions(t *testing.T) {
 	gate(t, "bytes of heap per idle partition", float64(idle.heap-empty.heap)/partitions, mostHeapPerIdlePartition)
 	gate(t, "bytes of heap per used partition", float64(used.heap-empty.heap)/partitions, mostHeapPerUsedPartition)
 
-	before := spentNow(t)
-	l := &rawLoad{address: address, topic: "first", partitions: 1, records: 1, recordBytes: 10, connections: connections, inFlight: 1}
-	l.open(t)
-	l.run(t, 2*connections)
-	after := spentNow(t)
-	gate(t, "goroutines per connection", float64(after.goroutines-before.goroutines)/connections, mostGoroutines+float64(slack)/connections)
-	gate(t, "bytes of heap per connection, both ends", float64(after.heap-before.heap)/connections, mostHeapPerConnection)
+	// Background work, such as a flush of the index, may hold megabytes during one round. Connections cost the same in each.
+	var goroutines, heap []float64
+	for range 3 {
+		before := spentNow(t)
+		l := &rawLoad{address: address, topic: "first", partitions: 1, records: 1, recordBytes: 10, connections: connections, inFlight: 1}
+		l.open(t)
+		l.run(t, 2*connections)
+		after := spentNow(t)
+		goroutines = append(goroutines, float64(after.goroutines-before.goroutines)/connections)
+		heap = append(heap, float64(after.heap-before.heap)/connections)
+	}
+	slices.Sort(goroutines)
+	slices.Sort(heap)
+	gate(t, "goroutines per connection, median", goroutines[1], mostGoroutines+float64(slack)/connections)
+	gate(t, "bytes of heap per connection, both ends, median", heap[1], mostHeapPerConnection)
 }
 
 // spent has the resources that this process uses.
