@@ -100,7 +100,7 @@ func (r *Record) parseEffect(version gjson.Result) (err error) {
 // parseHeaders reads a list of names and values, or an object in which a repeated name has a list.
 func (d *Reader) parseHeaders(r *Record, p *bytesParser, object, headers gjson.Result) error {
 	add := func(name, value []byte) error {
-		if d.headerBytes += headerOverhead + len(name); d.MaxHeaderBytes > 0 && d.headerBytes > d.MaxHeaderBytes {
+		if d.headerBytes += headerOverhead + len(name); !d.allowsHeaders(d.headerBytes) {
 			return errors.New("too many headers; use 'stela topic import', or send the records in several requests")
 		}
 		if r.Headers = append(r.Headers, record.Header{Key: name, Value: value}); name == nil {
@@ -135,6 +135,10 @@ func (d *Reader) parseHeaders(r *Record, p *bytesParser, object, headers gjson.R
 		}
 		return add(p.either("name", m[0], m[1]), p.either("value", m[2], m[3]))
 	})
+}
+
+func (d *Reader) allowsHeaders(bytes int) bool {
+	return d.MaxHeaderBytes == 0 || bytes <= d.MaxHeaderBytes
 }
 
 // A bytesParser reads keys, values and headers, and remembers an error.

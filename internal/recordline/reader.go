@@ -34,17 +34,26 @@ type Reader struct {
 
 	headerBytes int                              // counts towards MaxHeaderBytes
 	values      [len(recordMembers)]gjson.Result // of the current record
+	written     writtenParser
 }
 
 // Read visits the records of a text. visit may keep them. Errors name the line.
 func (d *Reader) Read(text io.Reader, visit func(*Record) error) error {
-	s := &splitter{line: 1, start: 1}
+	var written *Record // the newest object, if the shortcut has read it
+	s := &splitter{line: 1, start: 1, shortcut: func(text []byte) (length int) {
+		written, length = d.parseWritten(text)
+		return length
+	}}
 	objects := bufio.NewScanner(charset.NewReader(text))
 	objects.Split(s.split)
-	objects.Buffer(nil, maxLineBytes)
+	objects.Buffer(make([]byte, 32<<10), maxLineBytes) // The shortcut misses the line at the end of each read.
 	var err error
 	for err == nil && objects.Scan() {
-		err = d.readObject(objects.Bytes(), visit)
+		if written != nil {
+			err = visit(written)
+		} else {
+			err = d.readObject(objects.Bytes(), visit)
+		}
 	}
 	if err == nil {
 		err = objects.Err()

@@ -21,6 +21,9 @@ type splitter struct {
 	// These describe the object at the start of the buffer, so that more input continues the scan.
 	scanned, depth    int
 	inString, escaped bool
+
+	// shortcut returns the length of the object at the start of a text if it has read that, and otherwise 0.
+	shortcut func(text []byte) int
 }
 
 // split is a bufio.SplitFunc.
@@ -34,6 +37,9 @@ func (s *splitter) split(data []byte, atEnd bool) (advance int, object []byte, e
 			s.start = s.line
 			if advance = i; c != '{' {
 				advance++
+			} else if n := s.shortcut(data[i:]); n > 0 {
+				s.scanned, s.previous = 0, '}'
+				return i + n, data[i : i+n], nil
 			}
 		}
 		if c == '\r' || c == '\n' && s.previous != '\r' {
