@@ -78,5 +78,5 @@ func (s *Stream) decide(ctx context.Context, command Command) (HandleResult, []E
 	}
 	loaded.spare = lend(history, loaded.spare)
 	decided, err := command.Decide(slices.Clip(loaded.spare))
-	return result, lend(decided, nil), err // They may share memory with the history, which the next command gets.
+	return result, appendCopies(nil, decided), err // They may share memory with the history, which the next command gets.
 }

@@ -58,7 +58,7 @@ func (s *Stream) load(ctx context.Context) (loadedStream, error) {
 		case err != nil:
 			return loadedStream{}, err
 		case len(events) > 0:
-			loaded = loadedStream{path, originOf(got.header), append(loaded.events, events...), loaded.bytes + len(got.body), loaded.spare}
+			loaded = loadedStream{path, originOf(got.header), appendCopies(loaded.events, events), loaded.bytes + len(got.body), loaded.spare}
 		}
 		if len(events) == 0 || got.header.Get("Link") == "" {
 			return loaded, nil
