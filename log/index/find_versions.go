@@ -23,9 +23,39 @@ type VersionQuery struct {
 	Version *int64 // gets the answer
 }
 
-// FindStoredVersions answers the queries whose events have left the memtables, and leaves the others alone. It sorts
-// them, and passes through the partition's streams once, which costs a fraction of a call of Versions for each.
-func (ix *Index) FindStoredVersions(partition record.Partition, queries []VersionQuery) (err error) {
+// FindVersions answers the queries whose events exist, and leaves the others alone. It overwrites the slice.
+func (ix *Index) FindVersions(partition record.Partition, queries []VersionQuery) error {
+	var prefix []byte
+	memtables, stored := ix.memtablesOf(partition), queries[:0]
+	for _, q := range queries { // The memtables come first, because they may be flushed in the meantime.
+		prefix = appendStreamPrefix(prefix[:0], partition, q.Key)
+		recent := memtables.stream(prefix)
+		if version, ok := recent.find(q.Offset); ok {
+			*q.Version = version
+		} else {
+			stored = append(stored, q)
+		}
+	}
+	if len(stored) == 0 {
+		return nil
+	}
+	return ix.findStoredVersions(partition, stored)
+}
+
+func (u *unflushedVersions) find(offset record.Offset) (int64, bool) {
+	first := u.first
+	for _, versions := range u.buffers {
+		i, found := slices.BinarySearchFunc(versions, offset, func(v memtableVersion, offset record.Offset) int { return cmp.Compare(v.offset, offset) })
+		if found {
+			return first + int64(i), true
+		}
+		first += int64(len(versions))
+	}
+	return 0, false
+}
+
+// findStoredVersions sorts the queries, and passes through the partition's streams in Pebble once.
+func (ix *Index) findStoredVersions(partition record.Partition, queries []VersionQuery) (err error) {
 	slices.SortFunc(queries, func(a, b VersionQuery) int {
 		return cmp.Or(cmp.Compare(len(a.Key), len(b.Key)), bytes.Compare(a.Key, b.Key), cmp.Compare(a.Offset, b.Offset))
 	})

@@ -130,13 +130,12 @@ func (m *versionModel) check(t *rapid.T, key string) {
 
 // checkFound asks for the versions at random offsets, of which many belong to other streams.
 func (m *versionModel) checkFound(t *rapid.T, keys []string) {
-	m.must(t, m.index.flushMemtables())
 	queries := make([]VersionQuery, rapid.IntRange(1, 12).Draw(t, "queries"))
 	for i := range queries {
 		key, offset := rapid.SampledFrom(keys).Draw(t, "key"), rapid.Int64Range(0, int64(m.next)).Draw(t, "offset")
 		queries[i] = VersionQuery{Key: []byte(key), Offset: record.Offset(offset), Version: new(int64(-1))}
 	}
-	m.must(t, m.index.FindStoredVersions(modelPartition, queries))
+	m.must(t, m.index.FindVersions(modelPartition, slices.Clone(queries)))
 	for _, q := range queries {
 		want, versions := int64(-1), m.streams[string(q.Key)]
 		if i := slices.IndexFunc(versions, func(v StreamVersion) bool { return v.Offset == q.Offset }); i >= 0 {

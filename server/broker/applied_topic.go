@@ -103,9 +103,9 @@ func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit in
 	return versions, err
 }
 
-func (t appliedTopic) FindStoredVersions(partition int32, queries []index.VersionQuery) error {
+func (t appliedTopic) FindVersions(partition int32, queries []index.VersionQuery) error {
 	return t.read(partition, func(p *partitionState) error {
-		if err := t.broker.config.Index.FindStoredVersions(p.id, queries); err != nil {
+		if err := t.broker.config.Index.FindVersions(p.id, queries); err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		return nil

@@ -57,7 +57,12 @@ func (fixedTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0
 
 func (fixedTopic) IndexesTags() bool { return false }
 
-func (fixedTopic) FindStoredVersions(int32, []index.VersionQuery) error { return nil }
+func (fixedTopic) FindVersions(_ int32, queries []index.VersionQuery) error {
+	for _, q := range queries {
+		*q.Version = int64(q.Offset)
+	}
+	return nil
+}
 
 func (fixedTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 

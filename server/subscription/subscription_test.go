@@ -98,7 +98,17 @@ func (*fakeTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0
 
 func (*fakeTopic) IndexesTags() bool { return false }
 
-func (*fakeTopic) FindStoredVersions(int32, []index.VersionQuery) error { return nil }
+func (f *fakeTopic) FindVersions(_ int32, queries []index.VersionQuery) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, q := range queries {
+		versions := f.streams[string(q.Key)]
+		if i, found := findOffset(versions, q.Offset); found {
+			*q.Version = versions[i].Version
+		}
+	}
+	return nil
+}
 
 func (*fakeTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 

@@ -42,8 +42,8 @@ type Topic interface {
 	Prefetch(ctx context.Context, places iter.Seq2[int32, record.Offset])
 	// Versions is index.Index.Versions for a partition of the topic.
 	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
-	// FindStoredVersions is the method of index.Index for a partition of the topic.
-	FindStoredVersions(partition int32, queries []index.VersionQuery) error
+	// FindVersions is the method of index.Index for a partition of the topic.
+	FindVersions(partition int32, queries []index.VersionQuery) error
 	// StreamStart returns the first version of a stream that is not truncated.
 	// The versions below erased are erased, or are about to be.
 	StreamStart(partition int32, key []byte) (start, erased int64, _ error)
