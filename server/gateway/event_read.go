@@ -42,7 +42,7 @@ func appendEvent(b []byte, topic string, e *broker.StreamEvent) []byte {
 			return structured
 		}
 	}
-	w := eventWriter{b: append(b, `{"specversion":"1.0"`...), names: make([]string, 0, 16)}
+	w := eventWriter{b: append(b, `{"specversion":"1.0"`...), names: make([]string, 0, len(e.Headers))}
 	for i, header := range e.Headers {
 		name, ok := strings.CutPrefix(string(header.Key), headerPrefix)
 		if !ok || !cloudevents.IsName(name) || name == "specversion" || name == "datacontenttype" || name == "data" {
@@ -58,7 +58,8 @@ func appendEvent(b []byte, topic string, e *broker.StreamEvent) []byte {
 		w.add(a)
 	}
 	if !w.has("id") {
-		w.add(attribute{name: "id", text: topic + "/" + strconv.Itoa(int(e.Partition)) + "/" + strconv.FormatInt(int64(e.Offset), 10)})
+		w.b = strconv.AppendInt(append(openMember(w.b, "id", topic), '/'), int64(e.Partition), 10)
+		w.b = append(strconv.AppendInt(append(w.b, '/'), int64(e.Offset), 10), '"')
 	}
 	w.finish(topic, e, true)
 	if content != "" {
@@ -162,20 +163,23 @@ func (w *eventWriter) add(a attribute) {
 // finish adds the required attributes that are missing, and those of the server. The record's
 // timestamp replaces an invalid time and, with needsTime, a missing one.
 func (w *eventWriter) finish(topic string, e *broker.StreamEvent, needsTime bool) {
-	w.add(attribute{name: "type", text: tags.DefaultType})
+	if !w.has("type") {
+		w.b = appendMember(w.b, "type", tags.DefaultType)
+	}
 	if !w.has("source") {
-		w.add(attribute{name: "source", text: "/topics/" + topic})
+		w.b = appendMember(w.b, "source", "/topics/"+topic)
 	}
 	if !w.has("time") && (needsTime || w.invalidTime != "") {
-		if text, ok := cloudevents.FormatTime(time.UnixMilli(e.Timestamp).UTC()); ok {
-			w.b = appendMember(w.b, "time", text)
+		// This fails for a year that RFC 3339 cannot express.
+		if b, err := time.UnixMilli(e.Timestamp).UTC().AppendText(append(w.b, `,"time":"`...)); err == nil {
+			w.b = append(b, '"')
 		}
 	}
 	if w.invalidTime != "" {
 		w.add(attribute{name: cloudevents.OriginalTime, text: w.invalidTime})
 	}
-	w.b = appendMember(w.b, "sequence", strconv.FormatInt(e.Version, 10))
-	w.b = appendMember(w.b, "offset", strconv.FormatInt(int64(e.Offset), 10))
+	w.b = strconv.AppendInt(append(w.b, `,"sequence":"`...), e.Version, 10)
+	w.b = append(strconv.AppendInt(append(w.b, `","offset":"`...), int64(e.Offset), 10), '"')
 }
 
 func appendMember(b []byte, name, text string) []byte {
@@ -183,4 +187,10 @@ func appendMember(b []byte, name, text string) []byte {
 	b = httpserver.AppendString(b, name)
 	b = append(b, ':')
 	return httpserver.AppendString(b, text)
+}
+
+// openMember is appendMember without the closing quote.
+func openMember(b []byte, name, text string) []byte {
+	b = appendMember(b, name, text)
+	return b[:len(b)-1]
 }

@@ -161,7 +161,8 @@ func cursorProblem(err error) error {
 func appendTopicEvent(b []byte, topic string, e *subscription.Event) []byte {
 	start := len(b)
 	b = appendEvent(b, topic, &e.StoredEvent)
-	if bytes.Contains(b[start:], []byte(`"partition`)) {
+	// The first search is several times as fast as the second, because JSON is full of quotes.
+	if bytes.Contains(b[start:], []byte(`partition`)) && bytes.Contains(b[start:], []byte(`"partition`)) {
 		object := bytes.Clone(b[start:])
 		b = append(b[:start], '{')
 		for name, value := range objectMembers(object) {
