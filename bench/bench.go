@@ -197,7 +197,7 @@ const (
 )
 
 // stelaKinds are the kinds of workloads that Kafka cannot run.
-var stelaKinds = []string{KindAppend, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog, KindColdStream, KindColdReplay}
+var stelaKinds = []string{KindAppend, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog, KindColdStream, KindColdReplay, KindInterfaces}
 
 const manyPartitions = 5000
 

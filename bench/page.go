@@ -53,6 +53,10 @@ var columns = [][]column{
 		{head: "state / 1 instance", figure: FigureStateRatio},
 		{head: "first command, s", figure: FigureFirstCommand},
 		{head: "against the short history", figure: FigureFirstRatio},
+		{head: "client's CPU-µs/item", figure: FigureItemClientCPU},
+		{head: "servers' CPU-µs/item", figure: FigureItemServerCPU},
+		{head: "growth", figure: FigureGrowth},
+		{head: "cost / baseline", figure: FigureBaselineRatio},
 		{head: "sent", figure: FigureSent},
 		{head: "accepted", figure: FigureAccepted},
 		{head: "backlog gone, s", figure: FigureBacklog},
@@ -279,6 +283,9 @@ func cell(r *row, c column) string {
 		for i := range values {
 			values[i] *= c.scale
 		}
+	}
+	if c.figure == FigureBaselineRatio && len(values) > 0 {
+		return newSummaryStats(values).String() + " × " + r.results[0].Baseline
 	}
 	return newSummaryStats(values).String()
 }

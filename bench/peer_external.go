@@ -41,7 +41,7 @@ func TLSWorkloads() []string { return []string{"B1", "B3", "B12", "B12m"} }
 
 // BaselineWorkloads returns the workloads of the baseline: those that show most regressions.
 func BaselineWorkloads() []string {
-	return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B12m", "B13", "B18", "B19", "B19l", "B20", "B21", "B25", "B31"}
+	return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B12m", "B13", "B18", "B19", "B19l", "B20", "B21", "B25", "B31", "B35"}
 }
 
 // Baseline returns the path of the binary of an earlier commit of Stela.

@@ -4,8 +4,9 @@ import "time"
 
 // A Result is one run of one workload against one peer: one line of results.jsonl.
 type Result struct {
-	Workload  string    `json:"workload"`       // a Config's ID, "B1"
-	Part      string    `json:"part,omitempty"` // for workloads with several parts, such as "kill"
+	Workload  string    `json:"workload"`           // a Config's ID, "B1"
+	Part      string    `json:"part,omitempty"`     // for workloads with several parts, such as "kill"
+	Baseline  string    `json:"baseline,omitempty"` // the part with which FigureBaselineRatio compares this one
 	Peer      string    `json:"peer"`
 	Version   string    `json:"version"`
 	Pair      int       `json:"pair"`             // the number of the turn, from 1; ratios compare peers in the same turn
@@ -153,6 +154,14 @@ const (
 	FigureStateRatio    = "state_ratio"
 	FigureFirstCommand  = "first_command_s" // from the start of a process to its first response
 	FigureFirstRatio    = "first_command_ratio"
+)
+
+// The names of the Figures of a cell of KindInterfaces. Its cost is the sum of the first two.
+const (
+	FigureItemClientCPU = "client_us_item" // CPU-microseconds of the client for each item, at the large size
+	FigureItemServerCPU = "server_us_item" // the same of the node and the services
+	FigureBaselineRatio = "baseline_ratio" // the cost, divided by that of the Result's Baseline
+	FigureGrowth        = "growth"         // the cost, divided by that at a tenth of the size
 )
 
 // A Quantile is one point of a latency distribution.

@@ -26,7 +26,7 @@ type run struct {
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
 	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog,
-		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance, KindFleet:
+		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance, KindFleet, KindInterfaces:
 		return true
 	}
 	return false
@@ -49,6 +49,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.readMixed(ctx)
 	case KindFleet:
 		return r.fleet(ctx)
+	case KindInterfaces:
+		return r.interfaces(ctx)
 	case KindAppend:
 		return r.appendEvents(ctx)
 	case KindSubscribe:
@@ -133,6 +135,7 @@ func (r *run) spec(name string, config Config, replicas int) topicSpec {
 // A measurement has the figures of one part of a run.
 type measurement struct {
 	part     string
+	baseline string
 	started  time.Time
 	config   Config
 	figures  Figures
@@ -160,7 +163,7 @@ func (r *run) fail(part, reason string) error {
 
 func (r *run) result(f measurement) Result {
 	return Result{
-		Workload: r.config.ID, Part: f.part, Peer: r.peer.Name, Version: r.versions[r.peer.Name], Pair: r.pair, Repeat: r.repeat,
+		Workload: r.config.ID, Part: f.part, Baseline: f.baseline, Peer: r.peer.Name, Version: r.versions[r.peer.Name], Pair: r.pair, Repeat: r.repeat,
 		Quick: r.Quick, StartedAt: f.started.UTC().Truncate(time.Millisecond), Config: f.config,
 		Figures: f.figures, Latency: f.latency, Timeline: f.timeline,
 	}

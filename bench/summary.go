@@ -63,6 +63,10 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureStateRatio, "%.2f of the whole state"},
 	{FigureFirstCommand, "first command after %.3f s"},
 	{FigureFirstRatio, "%.2f times the short history"},
+	{FigureItemClientCPU, "CPU-µs/item: client %.2f"},
+	{FigureItemServerCPU, "servers %.2f"},
+	{FigureGrowth, "growth %.2f"},
+	{FigureBaselineRatio, "%.1f times"},
 	{FigureSent, "%.0f orders sent"},
 	{FigureAccepted, "%.0f accepted"},
 	{FigureBacklog, "backlog gone after %.1f s"},
@@ -85,6 +89,9 @@ func Summary(r Result) string {
 		if value, ok := r.Figures[figure.name]; ok {
 			parts = append(parts, fmt.Sprintf(figure.format, value))
 		}
+	}
+	if r.Baseline != "" {
+		parts[len(parts)-1] += fmt.Sprintf(" %q", r.Baseline)
 	}
 	if stolen := r.Figures[FigureStolen]; stolen > maxStolen {
 		parts = append(parts, fmt.Sprintf("%.0f %% stolen", 100*stolen))

@@ -38,6 +38,7 @@ const (
 	KindColdStream  = "cold-stream" // reads of streams whose events are in the tier
 	KindTiering     = "tiering"     // one producer, without and with uploads to a tier
 	KindDistance    = "distance"    // many producers, with the nodes in one, two and three regions
+	KindInterfaces  = "interfaces"  // each feature through each interface, at two sizes
 	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
@@ -68,6 +69,8 @@ type Config struct {
 	PeerTrials  int           `json:"peer_trials,omitempty"` // the same for all peers but Stela, which take ten times as long; 0: Trials
 	Pairs       int           `json:"pairs,omitempty"`       // maximum number of turns of each peer; 0: no maximum
 	DataBytes   int64         `json:"data_bytes,omitempty"`  // written to the log before the measurement
+	Seed        uint64        `json:"seed,omitempty"`        // of generated data
+	Cells       string        `json:"cells,omitempty"`       // a regular expression that selects the parts of KindInterfaces
 
 	sized bool // DataBytes was set by WithPrefill, so that Quick does not change it
 }
@@ -246,6 +249,10 @@ func Workloads() []Config {
 		{
 			Name: "recovery", ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, DataBytes: 20e9, Trials: 5, Pairs: 1,
+		},
+		{
+			Name: "interfaces", ID: "B35", Title: "CPU time of each feature through each interface, at two sizes", Kind: KindInterfaces, Nodes: 1,
+			Records: 100_000, Seed: 1, Trials: 3, Pairs: 1, // A turn takes minutes.
 		},
 		{Name: "counts", ID: "B14", Title: "counts that noise cannot touch; runs in make ci", Kind: KindElsewhere},
 	}

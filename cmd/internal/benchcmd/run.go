@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -30,6 +32,8 @@ const (
 	progressInterval = 30 * time.Second
 	// clientGC is GOGC of the client.
 	clientGC = 400
+	// minRecords leaves the smaller node of interfaces ten records, even with --quick.
+	minRecords = 1000
 )
 
 type benchRun struct {
@@ -42,6 +46,10 @@ type benchRun struct {
 	port    int
 	size    cli.ByteCount
 	profile bool
+
+	seed    uint64 // This and the next two configure the workload interfaces.
+	records int64
+	cells   string
 
 	preset    bool
 	timeLimit time.Duration
@@ -89,6 +97,9 @@ Keep the machine otherwise idle. Each row of the output is one run.`,
 	flags.StringVar(&c.out, "out", benchFolder, "the `directory` for results and logs")
 	flags.StringVar(&c.data, "data", "", "the `directory` for the peers' data, removed at the end (default data in --out)")
 	flags.Var(&c.size, "data-bytes", "how much data recovery, queue-backlog, backup, cold-replay and mixed-reads write first; 0 for their defaults (20, 10, 2, 4 and 1.2 GB, with --quick a tenth)")
+	flags.Uint64Var(&c.seed, "seed", 1, "for interfaces: the seed of the data")
+	flags.Int64Var(&c.records, "records", 0, "for interfaces: the larger size, from which all others follow; 0 for 100,000")
+	flags.StringVar(&c.cells, "cells", "", "for interfaces: run only the cells that match this regular `expression`, and their baselines")
 	flags.IntVar(&c.port, "port", benchPort, "first port to try when looking for free ports")
 	return cmd
 }
@@ -140,6 +151,12 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 	if c.pairs < 1 {
 		return command.Usagef("--pairs is %d; use 1 or more", c.pairs)
 	}
+	if _, err := regexp.Compile(c.cells); err != nil {
+		return command.Usagef("--cells: %v", err)
+	}
+	if c.records != 0 && c.records < minRecords {
+		return command.Usagef("--records is %d; use %d or more", c.records, minRecords)
+	}
 	if c.quick {
 		fmt.Fprintln(c.Err, "--quick: small runs of cold peers; do not quote the results")
 	}
@@ -156,6 +173,9 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 		}
 		if c.size > 0 && slices.Contains([]string{bench.KindRecovery, bench.KindBacklog, bench.KindBackup, bench.KindColdReplay, bench.KindMixed}, config.Kind) {
 			workloads[i] = config.WithPrefill(int64(c.size))
+		}
+		if config.Kind == bench.KindInterfaces {
+			workloads[i].Seed, workloads[i].Records, workloads[i].Cells = c.seed, cmp.Or(c.records, config.Records), c.cells
 		}
 	}
 	if c.profile {
@@ -197,7 +217,7 @@ func (c *benchRun) startProfiles(workloads []bench.Config, peers []*bench.Peer) 
 		return nil, command.Usagef("--profile works for one peer of this build; use --peers stela or --peers stela-tls")
 	}
 	for _, config := range workloads {
-		startsOnce := len(workloads) == 1 && (config.Kind == bench.KindLargeStore || config.Kind == bench.KindFleet)
+		startsOnce := len(workloads) == 1 && slices.Contains([]string{bench.KindLargeStore, bench.KindFleet, bench.KindInterfaces}, config.Kind)
 		if config.NeedsOwnCluster() && !startsOnce {
 			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.Name)
 		}
