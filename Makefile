@@ -403,7 +403,7 @@ bench-web: build $(WEB)/node_modules ## time the console's pages with 10,000 top
 	node $(WEB)/scale.js
 
 .PHONY: bench-peers
-bench-peers: ## install the benchmark's peers: Kafka, NATS, PostgreSQL, RabbitMQ and an earlier Stela
+bench-peers: ## install the benchmark's peers: Kafka, NATS, PostgreSQL, RabbitMQ, Restate and an earlier Stela
 	@bench/peers/install
 
 .PHONY: clean

@@ -172,6 +172,8 @@ func (b *bench) skipReason(r *run) string {
 		return notSupported
 	case r.peer.System != nil && (r.config.Kind == KindBackup || r.config.Kind == KindContinuous) && r.peer.System.Name() != systemStela && r.peer.Name != peerBaseline:
 		return notSupported
+	case r.config.Kind == KindSaga && !isStela(r.peer.System) && r.peer.Name != peerRestate:
+		return notSupported
 	case r.config.Kind == KindLink && r.peer.Name != peerStela:
 		return notSupported
 	case slices.Contains([]string{KindTiering, KindColdStream, KindColdReplay, KindDistance}, r.config.Kind) && r.peer.Name != peerStela && r.peer.Name != peerKafka:

@@ -64,6 +64,9 @@ func (instance *clusterInstance) startAll(ctx context.Context) (time.Duration, e
 	if err := instance.Start(instance.log); err != nil {
 		return 0, err
 	}
+	if len(instance.Brokers) == 0 { // The workload has to wait in the system's own way.
+		return 0, nil
+	}
 	if err := firstAck(ctx, instance.Cluster, fmt.Sprintf("first-%d", start.UnixNano())); err != nil {
 		return 0, fmt.Errorf("%w; see %s", err, instance.log.Name())
 	}

@@ -2,8 +2,8 @@
 // client, on the same machine, taking turns.
 //
 // A workload is described by a Config. A Peer is a system in one
-// configuration. It is either a cluster of processes with Kafka's protocol, for which this package has the
-// client, or a Program with its own client, which reports in
+// configuration. It is either a cluster of processes for which this package has the
+// client (Kafka's protocol or HTTP), or a Program with its own client, which reports in
 // JSON lines when the measurement starts and ends. CPU, memory and disk are measured here,
 // with the kernel's counters, in the same way for every peer.
 //

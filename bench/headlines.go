@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // A headline is a row of the summary and its chart. The list is fixed, so a row appears
@@ -48,6 +49,10 @@ var headlines = []headline{
 	{what: "first replay (Stela with franz-go), records/s", workload: "appends", part: partReplay, figure: FigureRate},
 	{what: "replay (Stela again, with its Go client), records/s", workload: "appends", part: partGoClient, peerPart: partReplay, figure: FigureRate},
 	{what: "queued messages acknowledged per second", workload: "queue", figure: FigureRate},
+	{what: "a saga at 20 orders/s, p50, ms", workload: "saga", part: partLightLoad, figure: FigureP50, smallerIsBetter: true},
+	{what: "a saga at 20 orders/s, p99, ms", workload: "saga", part: partLightLoad, figure: FigureP99, smallerIsBetter: true},
+	{what: "its CPU time per order, nodes and application, ms", workload: "saga", part: partLightLoad, figure: FigureOrderCPU, smallerIsBetter: true},
+	{what: "a saga at full load, orders/s", workload: "saga", part: partFullLoad, figure: FigureOrderRate},
 }
 
 // headlinePeers are the columns of the summary. Stela is the first.
@@ -58,6 +63,7 @@ var headlinePeers = []struct{ name, title string }{
 	{peerNATSSync, "NATS, sync"},
 	{peerPostgres, "PostgreSQL"},
 	{peerRabbitMQ, "RabbitMQ"},
+	{peerRestate, "Restate"},
 }
 
 // row returns the runs of a peer, or nil.
@@ -143,15 +149,21 @@ func (h headline) advantage(own, other float64) float64 {
 	return own / other
 }
 
-// renderHeadlines writes the summary, with the rows in which another system was measured.
+// renderHeadlines writes the summary, with the rows in which another system was measured, and the columns of those systems.
 func renderHeadlines(page *bytes.Buffer, rows []*row, chart string) {
+	head, peers := []string{""}, []string{}
+	for i, peer := range headlinePeers {
+		if i == 0 || slices.ContainsFunc(headlines, func(h headline) bool { return h.cell(rows, peer.name) != "" }) {
+			head, peers = append(head, peer.title), append(peers, peer.name)
+		}
+	}
 	var cells [][]string
 	for _, h := range headlines {
 		line := []string{h.what}
-		for _, peer := range headlinePeers {
-			line = append(line, h.cell(rows, peer.name))
+		for _, peer := range peers {
+			line = append(line, h.cell(rows, peer))
 		}
-		if slices.Max(line[2:]) != "" {
+		if strings.Join(line[2:], "") != "" {
 			cells = append(cells, line)
 		}
 	}
@@ -162,10 +174,6 @@ func renderHeadlines(page *bytes.Buffer, rows []*row, chart string) {
 		"The chart compares turns of the same round.\n\n")
 	if chart != "" {
 		page.WriteString("![Stela relative to each peer](" + chart + ")\n\n")
-	}
-	head := []string{""}
-	for _, peer := range headlinePeers {
-		head = append(head, peer.title)
 	}
 	writeTable(page, head, cells)
 }

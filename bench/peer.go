@@ -28,6 +28,7 @@ const (
 	peerNATSSync  = "nats-sync"
 	peerPostgres  = "postgres"
 	peerRabbitMQ  = "rabbitmq"
+	peerRestate   = "restate"
 )
 
 // tlsSuffix follows the name of a peer in that of its variant with TLS.
@@ -42,7 +43,7 @@ type Peer struct {
 	// the report: "synced by a majority", "in the page cache of all replicas".
 	Durability string
 
-	// System is a cluster of processes with Kafka's protocol. Peers with a
+	// System is a cluster of processes for which this package has the client. Peers with a
 	// System of the same name share its processes, so that a JVM is warmed up only once.
 	System System
 
@@ -52,7 +53,7 @@ type Peer struct {
 	// Workloads are those that the peer runs; nil: all that it can.
 	Workloads []string
 
-	// Program measures a peer that does not speak Kafka.
+	// Program measures a peer that needs a client library of its own.
 	Program *Program
 }
 
@@ -90,8 +91,10 @@ type Layout struct {
 type Cluster struct {
 	Nodes   []*Node
 	Brokers []string    // Kafka bootstrap addresses, one for each node, in their order
-	HTTP    []string    // Stela only: HTTP addresses, one for each node, in their order
+	HTTP    []string    // HTTP addresses, one for each node, in their order; Kafka has none
 	TLS     *tls.Config // of clients; nil: plaintext
+
+	admin string // Restate only: the address of the first node's admin API
 }
 
 // A Node is one process that can be started, killed and restarted with the same data.

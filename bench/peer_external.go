@@ -33,6 +33,7 @@ func OtherPeers(dir string) []*Peer {
 		{Name: "nats-sync", Durability: "synced by a majority", Program: program(publish, "nats", "--sync", "always")},
 		{Name: "postgres", Durability: "synced by one node, the only one", Program: program([]string{"B13"}, "postgresql")},
 		{Name: "rabbitmq", Durability: "synced by a majority", Program: program([]string{"B22"}, "rabbitmq")},
+		{Name: peerRestate, Durability: "synced by a majority", System: &Restate{Dir: filepath.Join(dir, "restate")}, Workloads: []string{"B33"}},
 	}
 }
 
@@ -41,7 +42,7 @@ func TLSWorkloads() []string { return []string{"B1", "B3", "B12", "B12m"} }
 
 // BaselineWorkloads returns the workloads of the baseline: those that show most regressions.
 func BaselineWorkloads() []string {
-	return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B12m", "B13", "B18", "B19", "B19l", "B20", "B21", "B25", "B31", "B35"}
+	return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B12m", "B13", "B18", "B19", "B19l", "B20", "B21", "B25", "B31", "B33", "B35"}
 }
 
 // Baseline returns the path of the binary of an earlier commit of Stela.

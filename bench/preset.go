@@ -21,6 +21,7 @@ var preset = []struct {
 	{"failover", []string{peerKafka}},
 	{"distance", []string{peerKafka}},
 	{"light-orders", []string{peerBaseline}},
+	{"saga", []string{peerBaseline, peerRestate}},
 	{"continuous-backup", nil},
 	{"fleet", []string{peerBaseline}}, // Kafka would leave two cores no idle time, even at the lower rate.
 	{"mixed-reads", []string{peerSpread, peerStelaTLS, peerBaseline, peerKafka, peerKafkaTLS}},
@@ -41,7 +42,7 @@ var preset = []struct {
 
 // PresetPeers returns the names of the peers that the preset measures.
 func PresetPeers() []string {
-	return []string{peerStela, peerOneShard, peerSpread, peerStelaTLS, peerBaseline, peerKafka, peerKafkaSync, peerKafkaTLS, peerNATSSync, peerPostgres, peerRabbitMQ}
+	return []string{peerStela, peerOneShard, peerSpread, peerStelaTLS, peerBaseline, peerKafka, peerKafkaSync, peerKafkaTLS, peerNATSSync, peerPostgres, peerRabbitMQ, peerRestate}
 }
 
 func presetRounds(peers []*Peer, pairs int) (rounds []round) {

@@ -25,7 +25,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog,
+	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindSaga, KindBacklog,
 		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay, KindDistance, KindFleet, KindInterfaces:
 		return true
 	}
@@ -59,6 +59,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.largeStore(ctx)
 	case KindOrders:
 		return r.withShop(ctx, (*shop).orders)
+	case KindSaga:
+		return r.withShop(ctx, (*shop).saga)
 	case KindDivided:
 		return r.withShop(ctx, (*shop).dividedWork)
 	case KindEmptyDisk:

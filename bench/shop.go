@@ -60,8 +60,8 @@ func (s *Stela) shopProgram() (string, error) {
 
 // withShop calls use with a shop whose nodes are running and whose services are not.
 func (r *run) withShop(ctx context.Context, use func(*shop, context.Context) error) (err error) {
-	s := &shop{run: r, web: &http.Client{Timeout: limit, Transport: &http.Transport{MaxIdleConnsPerHost: orderRequests}}}
-	if s.program, err = r.peer.System.(*Stela).shopProgram(); err != nil {
+	s := &shop{run: r, web: &http.Client{Timeout: limit, Transport: &http.Transport{MaxIdleConnsPerHost: max(orderRequests, r.config.Outstanding)}}}
+	if s.program, err = r.peer.System.(shopSystem).shopProgram(); err != nil {
 		return err
 	}
 	if err := r.waitForIdleDisk(ctx); err != nil {
@@ -173,7 +173,7 @@ func (s *shop) get(ctx context.Context, url string, into any) error {
 	return s.do(request, into)
 }
 
-// do sends a request and decodes the JSON of a successful response.
+// do sends a request and decodes the JSON of a successful response, unless into is nil.
 func (s *shop) do(request *http.Request, into any) error {
 	response, err := s.web.Do(request)
 	if err != nil {
@@ -186,6 +186,9 @@ func (s *shop) do(request *http.Request, into any) error {
 	}
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return fmt.Errorf("%s: status %s: %s", request.URL, response.Status, bytes.TrimSpace(body))
+	}
+	if into == nil {
+		return nil
 	}
 	return json.Unmarshal(body, into)
 }

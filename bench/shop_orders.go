@@ -35,48 +35,60 @@ func (s *shop) orders(ctx context.Context) error {
 }
 
 func (l *orderLoad) measureOrders(ctx context.Context) error {
+	m, err := l.measureCosts(ctx, func() (_ int64, err error) {
+		if l.config.Rate == 0 {
+			err = l.saturate(ctx, "measure", int(l.config.Records))
+		} else {
+			l.reportProgress("measure", 0)
+			err = l.steady(ctx, func() error { return sleep.For(ctx, l.config.Limit) })
+		}
+		if err := cmp.Or(err, l.rejection); err != nil {
+			return 0, err
+		}
+		return int64(len(l.due)), l.drain(ctx)
+	})
+	if err != nil {
+		return err
+	}
+	return l.report(m)
+}
+
+// measureCosts returns the rate and the costs of the orders whose number work returns.
+func (s *shop) measureCosts(ctx context.Context, work func() (int64, error)) (measurement, error) {
 	cpu := func() Figures {
-		nodes, services := l.kernel.ProcessCPU(l.cluster.processes()), l.kernel.ProcessCPU(l.services.processes())
+		nodes, services := s.kernel.ProcessCPU(s.cluster.processes()), s.kernel.ProcessCPU(s.services.processes())
 		return Figures{
 			FigureOrderCPU: nodes + services, FigureOrderNodeCPU: nodes, FigureOrderServiceCPU: services,
 			FigureOrderClientCPU: processCPUSeconds(),
 		}
 	}
-	m := newMeter(l.kernel, l.subject(l.cluster.Cluster))
+	m := newMeter(s.kernel, s.subject(s.cluster.Cluster))
 	first, err := m.read(ctx)
 	if err != nil {
-		return err
+		return measurement{}, err
 	}
 	machine, before, start := first.cpu, cpu(), time.Now()
-	if l.config.Rate == 0 {
-		err = l.saturate(ctx, "measure", int(l.config.Records))
-	} else {
-		l.reportProgress("measure", 0)
-		err = l.steady(ctx, func() error { return sleep.For(ctx, l.config.Limit) })
+	completed, err := work()
+	if err != nil {
+		return measurement{}, err
 	}
-	if err := cmp.Or(err, l.rejection); err != nil {
-		return err
-	}
-	if err := l.drain(ctx); err != nil {
-		return err
-	}
-	seconds, orders := time.Since(start).Seconds(), float64(len(l.due))
+	seconds, orders := time.Since(start).Seconds(), float64(completed)
 	figures := Figures{FigureSeconds: seconds, FigureOrderRate: orders / seconds}
 	for name, after := range cpu() {
 		if after > 0 { // Only Linux has the CPU time of other processes.
 			figures[name] = 1000 * (after - before[name]) / orders
 		}
 	}
-	if after := l.kernel.CPU(); after.total > machine.total {
+	if after := s.kernel.CPU(); after.total > machine.total {
 		figures[FigureStolen] = (after.stolen - machine.stolen) / (after.total - machine.total)
 		figures[FigureBusy] = (after.busy - machine.busy) / (after.total - machine.total)
 	}
 	last, err := m.read(ctx)
-	if err := cmp.Or(err, l.check()); err != nil {
-		return err
+	if err := cmp.Or(err, s.check()); err != nil {
+		return measurement{}, err
 	}
 	figures.addCounts(&first, &last, orders)
-	return l.report(measurement{started: start, config: l.config, figures: figures})
+	return measurement{started: start, config: s.config, figures: figures}, nil
 }
 
 // rebuildAll stops the services and rebuilds each of them from the log in an empty directory.

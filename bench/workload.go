@@ -25,6 +25,7 @@ const (
 	KindSubscribe   = "subscribe"   // memory of idle subscribers, and delivery to a live one
 	KindLargeStore  = "large-store" // pages of streams and tag conditions, before and after a fill
 	KindOrders      = "orders"      // the order services at full load, and their rebuilds
+	KindSaga        = "saga"        // an order saga at a fixed rate and at full load
 	KindDivided     = "divided"     // one instance of an entity against three and six
 	KindEmptyDisk   = "empty-disk"  // the first command of an instance without a state
 	KindScaling     = "scaling"     // one payment instance against three
@@ -191,6 +192,10 @@ func Workloads() []Config {
 		{
 			Name: "light-orders", ID: "B19l", Title: "20 orders/s through the whole shop", Kind: KindOrders, Nodes: 3,
 			Warm: 200, Keys: 1_000, Outstanding: 1_024, Rate: 20, Limit: 10 * time.Second,
+		},
+		{
+			Name: "saga", ID: "B33", Title: "an order saga with two external calls, at 20 orders/s and at full load", Kind: KindSaga, Nodes: 3,
+			Records: 20_000, Warm: 1_000, Keys: 500, Outstanding: 256, Rate: 20, Limit: 10 * time.Second,
 		},
 		{
 			Name: "scaling", ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,

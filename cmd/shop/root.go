@@ -105,7 +105,7 @@ environment overrides the file.`,
 	}
 	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), withInstanceFlag(g, newParked(g)), newDigest(g), newRebuild(g), newAudit(g))
 	root.AddCommand(withInstanceFlag(g, newPending(g, "calls")), withInstanceFlag(g, newPending(g, "timers")))
-	root.AddCommand(newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t))
+	root.AddCommand(newCancel(g), newForget(g), newMail(g), newConfirmRestore(g), newCounter(t), newSaga(t))
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

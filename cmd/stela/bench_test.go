@@ -165,6 +165,7 @@ func TestBenchShop(t *testing.T) {
 		"B20s": {bench.FigureSeconds},
 		"B20h": {bench.FigureFirstRatio, bench.FigureStateRatio},
 		"B21":  {bench.FigureAccepted, bench.FigureBacklog},
+		"B33":  {bench.FigureOrderRate, bench.FigureP50},
 	} {
 		t.Run(id, func(t *testing.T) {
 			if testing.Short() && strings.HasPrefix(id, "B20") {

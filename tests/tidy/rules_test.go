@@ -172,6 +172,7 @@ var homes = map[string][]string{
 	"github.com/nats-io/nats.go":              {"bench/peers"},
 	"github.com/jackc/pgx/v5":                 {"bench/peers", "services/framework/postgres", "internal/testkit/testpostgres", "examples"},
 	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
+	"github.com/restatedev/sdk-go":            {"bench/peers"},
 
 	"github.com/confluentinc":         {"tests/serializers"},
 	"github.com/hamba/avro/v2":        {"tests/serializers"},

@@ -13,10 +13,10 @@ const benchFolder = "stela-bench"
 
 // New returns the command 'stela bench'.
 func New(g *cli.Globals) *cobra.Command {
-	cmd := cli.NewParent("bench", "Compare this build with Kafka, NATS, PostgreSQL and RabbitMQ",
+	cmd := cli.NewParent("bench", "Compare this build with Kafka, NATS, PostgreSQL, RabbitMQ and Restate",
 		newBenchRun(g), newBenchList(g), newBenchReport(g), newBenchMatrix(g))
-	cmd.Long = `Compare this build with Kafka, NATS, PostgreSQL and RabbitMQ: the same
-workloads, the same client, the same machine, in turn. 'make bench-peers'
+	cmd.Long = `Compare this build with Kafka, NATS, PostgreSQL, RabbitMQ and Restate: the
+same workloads, the same client, the same machine, in turn. 'make bench-peers'
 installs the peers.`
 	cmd.Example = `  stela bench list
   stela bench run bulk no-linger --peers stela,kafka,kafka-sync
