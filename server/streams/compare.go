@@ -10,9 +10,9 @@ import (
 
 // A comparison is what the sequencer has learned about the batch that it is checking.
 type comparison struct {
-	sent    record.Batch
-	unread  error          // why isSame has guessed
-	reused  *ReusedIDError // the first event that has the id of a stored one without repeating it
+	sent   record.Batch
+	unread error          // why isSame has guessed
+	reused *ReusedIDError // the first event that has the id of a stored one without repeating it
 
 	// The contents are read only if digests differ, and then for a whole batch at once.
 	sentContents   map[int32]Content // by offset delta
