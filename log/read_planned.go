@@ -68,11 +68,21 @@ func (p *ReadPlan) Add(s *Shard, runs []index.Run, bytes int) (count int) {
 	for ; count < len(runs) && bytes > 0; count++ {
 		run := &runs[count]
 		bytes -= int(run.Bytes)
-		if !run.IsCold() && run.Position < tailStart && !s.log.recent.has(s.number, run.Position) && !s.log.readAhead.has(run.Position) {
+		if s.isOnlyInFile(run, tailStart) {
 			p.ranges = append(p.ranges, rangeOf(run))
 		}
 	}
 	return count
+}
+
+// isOnlyInFile reports whether a run is local, and in none of the log's own caches.
+func (s *Shard) isOnlyInFile(run *index.Run, tailStart record.Position) bool {
+	return !run.IsCold() && run.Position < tailStart && !s.log.recent.has(s.number, run.Position) && !s.log.readAhead.has(run.Position)
+}
+
+// NeedsDisk reports whether a read of a run is known to have to wait for the disk.
+func (s *Shard) NeedsDisk(run *index.Run) bool {
+	return s.isOnlyInFile(run, s.log.tail.startPosition()) && !s.log.isCached(rangeOf(run).start)
 }
 
 // Announce makes the kernel load the runs into the page cache, and neighbours with a single read.

@@ -31,15 +31,16 @@ const (
 // What is applied is read at once: the newest runs are known without the index, and their bytes are slices of the log's
 // frames in memory. When that is less than MinBytes, the request joins the waiters of its partitions, and the state machine
 // wakes it once enough is applied. Meanwhile it holds no memory and nothing polls.
-func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult {
+func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) (result *FetchResult) {
+	defer func() { request.Ahead.expect(request, result) }()
 	if request.MaxWait <= 0 {
-		result, _ := b.readAvailable(ctx, request, false, nil)
+		result, _ = b.readAvailable(ctx, request, false, nil)
 		return result
 	}
 	deadline := time.NewTimer(request.MaxWait)
 	defer deadline.Stop()
 	memoryOnly := !request.Pacer.wait(ctx, request.MaxWait)
-	result := b.readEnough(ctx, request, memoryOnly, deadline.C)
+	result = b.readEnough(ctx, request, memoryOnly, deadline.C)
 	request.Pacer.charge(result.diskBytes, b.catchUpRate)
 	result.delayColdError(ctx, request)
 	return result

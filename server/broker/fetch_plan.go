@@ -96,26 +96,39 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 		}
 		f.loadWidely(plan, request)
 	}
+	for i := range plan.partitions {
+		if p := &plan.partitions[i]; p.method != readRuns && (plan.furthestBehind == 0 || p.runs[0].Position < plan.furthestBehind) {
+			plan.furthestBehind = p.runs[0].Position
+		}
+	}
+	if f.memoryOnly {
+		return plan
+	}
+	f.loadRuns(plan, request, share)
+	if plan.hasLargeEntries() {
+		f.loadEntries(plan, request, share)
+	}
+	return plan
+}
+
+// loadRuns makes the kernel load the scattered runs of the response.
+func (f *fetchPass) loadRuns(plan *fetchPlan, request *FetchRequest, share int) {
 	var reads log.ReadPlan
+	window := f.windowShare(plan, request)
 	for i := range plan.partitions {
 		planned := &plan.partitions[i]
-		requested := &request.Partitions[planned.at]
-		if planned.method != readRuns && (plan.furthestBehind == 0 || planned.runs[0].Position < plan.furthestBehind) {
-			plan.furthestBehind = planned.runs[0].Position
-		}
 		// A run that exceeds the partition's share is loaded only if the response turns out to have room.
-		if planned.method == readRuns && !f.memoryOnly && len(planned.runs) > 0 && int(planned.runs[0].Bytes) <= share {
-			planned.announced = reads.Add(requested.Partition.state.shard.entries, planned.runs, min(share, requested.MaxBytes))
+		if planned.method != readRuns || len(planned.runs) == 0 || int(planned.runs[0].Bytes) > share {
+			continue
 		}
-		if n := planned.announced; n >= max(plan.maxRuns(), maxRunsPerLookup) && f.isOnDisk(planned.runs[n-1].Position) {
+		requested := &request.Partitions[planned.at]
+		bytes := min(share, requested.MaxBytes)
+		n := reads.Add(requested.Partition.state.shard.entries, planned.runs, min(bytes, window))
+		if planned.announced = n; (window < bytes || n >= max(plan.maxRuns(), maxRunsPerLookup)) && f.isOnDisk(planned.runs[n-1].Position) {
 			planned.until = planned.runs[n-1].Last + 1
 		}
 	}
 	reads.Announce()
-	if !f.memoryOnly && plan.hasLargeEntries() {
-		f.loadEntries(plan, request, share)
-	}
-	return plan
 }
 
 // hasLargeEntries reports whether the runs of a dense fetch lie in large entries. The index does not have

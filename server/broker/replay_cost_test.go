@@ -181,27 +181,46 @@ func (h *mixedHistory) restart() {
 	h.cluster.leader("es", 0)
 }
 
-// fetchAll reads partitions as one consumer does, and returns their batches one after the other.
-func (h *mixedHistory) fetchAll(partitions []*Partition) []byte {
-	request := FetchRequest{MaxBytes: 16 << 20}
+// A testConsumer fetches as a Kafka connection does.
+type testConsumer struct {
+	node    *testNode
+	request FetchRequest
+	batches [][]byte // that it has got, by partition
+}
+
+func (n *testNode) newConsumer(partitions []*Partition) *testConsumer {
+	c := &testConsumer{node: n, request: FetchRequest{MaxBytes: 16 << 20, Ahead: new(ReadAhead)}, batches: make([][]byte, len(partitions))}
 	for _, p := range partitions {
-		request.Partitions = append(request.Partitions, FetchPartition{Partition: p, MaxBytes: 1 << 20, LeaderEpoch: -1})
+		c.request.Partitions = append(c.request.Partitions, FetchPartition{Partition: p, MaxBytes: 1 << 20, LeaderEpoch: -1})
 	}
-	batches := make([][]byte, len(partitions))
-	for more := true; more; {
-		result := h.Fetch(h.cluster.t.Context(), &request)
-		more = false
-		for i, got := range result.Partitions {
-			if got.Err != nil {
-				h.cluster.t.Fatal(got.Err)
-			}
-			batches[i] = append(batches[i], slices.Concat(got.Batches...)...)
-			request.Partitions[i].Offset = max(request.Partitions[i].Offset, got.Next)
-			more = more || request.Partitions[i].Offset < got.HighWatermark
+	return c
+}
+
+// fetch returns the size of the next response, and whether there are further records.
+func (c *testConsumer) fetch() (bytes int, more bool) {
+	result := c.node.Fetch(c.node.cluster.t.Context(), &c.request)
+	defer result.Release()
+	for i, got := range result.Partitions {
+		if got.Err != nil {
+			c.node.cluster.t.Fatal(got.Err)
 		}
-		result.Release()
+		p := &c.request.Partitions[i]
+		c.batches[i], p.Offset = append(c.batches[i], slices.Concat(got.Batches...)...), max(p.Offset, got.Next)
+		more = more || p.Offset < got.HighWatermark
 	}
-	return slices.Concat(batches...)
+	return result.bytes(), more
+}
+
+// finish reads to the end, and returns all batches of the partitions one after the other.
+func (c *testConsumer) finish() []byte {
+	for more := true; more; c.request.Ahead.Load(c.node.Broker) {
+		_, more = c.fetch()
+	}
+	return slices.Concat(c.batches...)
+}
+
+func (h *mixedHistory) fetchAll(partitions []*Partition) []byte {
+	return h.newConsumer(partitions).finish()
 }
 
 // scanAll reads partitions as subscriptions, searches and exports do.

@@ -78,6 +78,7 @@ type FetchRequest struct {
 	Partitions []FetchPartition
 	Memory     FetchMemory // nil: as much as MaxBytes needs
 	Pacer      *FetchPacer // of the consumer; nil: it reads as fast as it can
+	Ahead      *ReadAhead  // of the consumer; nil: only what this response needs is loaded
 	Committed  bool        // nothing from the last stable offset on, and say which transactions were aborted
 	AwaitCold  bool        // wait for the first cold batch, whatever MaxWait says
 	Rack       string      // of the consumer; "": it reads only from leaders

@@ -45,6 +45,7 @@ type connection struct {
 	quota            *quotaUse                      // nil before the first request under quotas
 	fetchSession     *fetchSession                  // nil: there is none; used by whoever handles a request
 	fetchPacer       broker.FetchPacer              // likewise
+	readAhead        broker.ReadAhead               // likewise
 	redirects        broker.Redirects               // likewise
 	hasShareSessions bool                           // likewise: it has opened one
 	referral         referral                       // likewise
@@ -236,6 +237,8 @@ func (c *connection) startHandler(api *api, h header) error {
 		if err != nil {
 			c.logClose(err)
 			c.close()
+		} else {
+			c.readAhead.Load(r.broker())
 		}
 		c.mu.Lock()
 		c.busy = false

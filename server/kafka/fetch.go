@@ -99,7 +99,7 @@ func fetch(r *request, in *requestReader) error {
 		f.resolvePartitions()
 	}
 	memory := &fetchMemory{budget: r.connection.server.responseMemory, total: r.connection.server.limits.TotalResponseBytes, quota: r.quota}
-	f.brokerRequest.Memory, f.brokerRequest.Pacer = memory, &r.connection.fetchPacer
+	f.brokerRequest.Memory, f.brokerRequest.Pacer, f.brokerRequest.Ahead = memory, &r.connection.fetchPacer, &r.connection.readAhead
 	if f.brokerRequest.Rack != "" {
 		f.brokerRequest.Listener = r.connection.listener.Advertised.Name
 	}
