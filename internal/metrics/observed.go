@@ -1,65 +1,54 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
-
-	dto "github.com/prometheus/client_model/go"
+	"bytes"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
 )
 
-// An observedFamily collects the samples of one name.
-type observedFamily struct {
-	dto.MetricFamily
+var (
+	kindNames    = [...]string{KindCounter: "counter", KindGauge: "gauge", KindUntyped: "untyped"}
+	helpEscaper  = strings.NewReplacer(`\`, `\\`, "\n", `\n`)
+	labelEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
+)
 
-	pairs []map[string]*dto.LabelPair // for each label, by value; thousands of samples share few values
-}
-
-// observe returns what the functions of Observe emit, in their order. It bypasses the library's registry, which would
-// spend most of a scrape on checking and sorting the samples of thousands of partitions.
-func (r *Registry) observe() (families []*dto.MetricFamily) {
+// observe returns the text of what the functions of Observe emit, by name. It bypasses the library, which would
+// spend most of a scrape on building, checking and sorting the samples of thousands of partitions.
+func (r *Registry) observe() map[string]*bytes.Buffer {
 	r.mu.Lock()
 	reads := r.reads
 	r.mu.Unlock()
-	byName := map[string]*observedFamily{}
+	families := map[string]*bytes.Buffer{}
+	var line []byte
 	for _, read := range reads {
 		read(func(desc *Desc, value float64, labelValues ...string) {
-			if byName[desc.name] == nil {
-				byName[desc.name] = newObservedFamily(desc)
+			text := families[desc.name]
+			if text == nil {
+				text = &bytes.Buffer{}
+				families[desc.name] = text
+				fmt.Fprintf(text, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", desc.name, helpEscaper.Replace(desc.help), kindNames[desc.kind])
 			}
-			byName[desc.name].add(desc, value, labelValues)
+			line = desc.appendSample(line[:0], value, labelValues)
+			text.Write(line)
 		})
-	}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		families = append(families, &byName[name].MetricFamily)
 	}
 	return families
 }
 
-func newObservedFamily(desc *Desc) *observedFamily {
-	f := &observedFamily{pairs: make([]map[string]*dto.LabelPair, len(desc.labels))}
-	kind := map[Kind]dto.MetricType{KindCounter: dto.MetricType_COUNTER, KindGauge: dto.MetricType_GAUGE, KindUntyped: dto.MetricType_UNTYPED}[desc.kind]
-	f.Name, f.Help, f.Type = &desc.name, &desc.help, &kind
-	for i := range f.pairs {
-		f.pairs[i] = map[string]*dto.LabelPair{}
+func (d *Desc) appendSample(b []byte, value float64, labelValues []string) []byte {
+	b = append(b, d.name...)
+	separator := byte('{')
+	for _, i := range d.sorted {
+		b = append(append(append(b, separator), d.labels[i]...), '=', '"')
+		b, separator = append(append(b, labelEscaper.Replace(labelValue(labelValues[i]))...), '"'), ','
 	}
-	return f
-}
-
-func (f *observedFamily) add(desc *Desc, value float64, labelValues []string) {
-	m := &dto.Metric{Label: make([]*dto.LabelPair, len(desc.sorted))}
-	for at, i := range desc.sorted {
-		if m.Label[at] = f.pairs[i][labelValues[i]]; m.Label[at] == nil {
-			m.Label[at] = &dto.LabelPair{Name: &desc.labels[i], Value: new(labelValue(labelValues[i]))}
-			f.pairs[i][labelValues[i]] = m.Label[at]
-		}
+	if len(d.sorted) > 0 {
+		b = append(b, '}')
 	}
-	switch desc.kind {
-	case KindCounter:
-		m.Counter = &dto.Counter{Value: &value}
-	case KindGauge:
-		m.Gauge = &dto.Gauge{Value: &value}
-	case KindUntyped:
-		m.Untyped = &dto.Untyped{Value: &value}
+	if b = append(b, ' '); value == math.Trunc(value) && math.Abs(value) < 1e6 { // Larger numbers get an exponent.
+		return append(strconv.AppendInt(b, int64(value), 10), '\n')
 	}
-	f.Metric = append(f.Metric, m)
+	return append(strconv.AppendFloat(b, value, 'g', -1, 64), '\n')
 }

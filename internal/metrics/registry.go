@@ -1,8 +1,10 @@
 package metrics
 
 import (
+	"bytes"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,7 +15,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	dto "github.com/prometheus/client_model/go"
 	"github.com/prometheus/common/expfmt"
 )
 
@@ -129,11 +130,15 @@ func (r *Registry) Write(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("gather metrics: %w", err)
 	}
-	families = append(families, r.observe()...)
-	slices.SortFunc(families, func(a, b *dto.MetricFamily) int { return strings.Compare(a.GetName(), b.GetName()) })
-	encoder := expfmt.NewEncoder(w, expfmt.NewFormat(expfmt.TypeTextPlain))
+	texts := r.observe()
 	for _, family := range families {
-		if err := encoder.Encode(family); err != nil {
+		texts[family.GetName()] = &bytes.Buffer{}
+		if _, err := expfmt.MetricFamilyToText(texts[family.GetName()], family); err != nil {
+			return fmt.Errorf("encode metrics: %w", err)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		if _, err := texts[name].WriteTo(w); err != nil {
 			return fmt.Errorf("write metrics: %w", err)
 		}
 	}

@@ -96,7 +96,7 @@ func (c *collector) cluster(emit metrics.Emit) {
 	unavailable := 0
 	for topic := range view.Topics() {
 		for _, info := range topic.Partitions {
-			if leader, _ := c.broker.Leader(info.Partition); leader < 0 {
+			if leader, _ := c.broker.ShardLeader(info.Shard); leader < 0 {
 				unavailable++
 			}
 		}
@@ -152,7 +152,7 @@ func (c *collector) partitions(emit metrics.Emit) {
 	node, speaksForCluster := c.broker.Node(), c.speaksForCluster()
 	for topic := range c.broker.View().Topics() {
 		for i, info := range topic.Partitions {
-			leader, _ := c.broker.Leader(info.Partition)
+			leader, _ := c.broker.ShardLeader(info.Shard)
 			if leader != node && (leader >= 0 || !speaksForCluster) {
 				continue
 			}
