@@ -23,7 +23,7 @@ Result = TypeVar("Result")
 
 def free_ports(count: int) -> int:
     """Returns the first of some free ports. They lie below those that Linux gives to outgoing connections."""
-    for first in range(int(os.environ.get("STELA_TEST_PORT", "22000")), 32000, count):
+    for first in range(int(os.environ.get("STELA_TEST_PORT", "22000")), 32768 - count, count):
         try:
             with ExitStack() as stack:
                 for port in range(first, first + count):
