@@ -5,6 +5,9 @@ import "errors"
 // ErrTooLarge marks a schema that is beyond a limit on its size or depth.
 var ErrTooLarge = errors.New("the schema is too large")
 
+// SpacerNote is the comment of each spacer that Schema.Portable adds to a text.
+const SpacerNote = "/* keeps the indexes below, which records use */"
+
 // A Parser validates a schema for the built-in registry. Its arguments are those of a Compiler. It reads
 // neither files nor the network, and its errors are meant for the schema's author.
 type Parser func(format string, sources []Source) (Schema, error)
@@ -13,7 +16,7 @@ type Parser func(format string, sources []Source) (Schema, error)
 type Schema interface {
 	// Text returns the text to store. That is the text that was parsed, without Avro's comments, or that of a Protobuf descriptor.
 	Text() string
-	// Portable returns a text in which every client finds a Protobuf schema's messages at the compiler's indexes. It is Text if that does so.
+	// Portable returns a text that every client parses, and in which it finds a Protobuf schema's messages at the compiler's indexes. It may be Text.
 	Portable() string
 	// Serialized returns a Protobuf schema's descriptor in base64, and the text of any other schema.
 	Serialized() string
@@ -22,6 +25,9 @@ type Schema interface {
 	// Normalized returns the fingerprint for a Java client that normalizes, and so does not count the entries of maps
 	// even if the text declares them.
 	Normalized() Fingerprint
+	// HasNestedRecords reports whether a Protobuf file has a nested message that none of its fields uses, and that
+	// is therefore meant to be the type of records.
+	HasNestedRecords() bool
 	// Words returns some names that every spelling of the schema contains, if it has the same references.
 	Words() []string
 	// Flaw returns why some clients could not use the schema, or nil. A registry may hold such a schema, but accepts no new one.

@@ -48,13 +48,15 @@ func (s *Server) addRegistryRoutes() {
 	}
 }
 
-// registryRequest returns a request without its query and its body.
+// registryRequest returns a request without its client, its query and its body.
 func (s *Server) registryRequest(r *httpserver.Request) *registry.Request {
 	return &registry.Request{Context: r.Context, Variable: r.Variable, Caller: registryCaller{s, r}, User: s.quotaUser(r)}
 }
 
 func (s *Server) serveRegistry(route *registry.Route, r *httpserver.Request) (err error) {
 	q := s.registryRequest(r)
+	// Confluent's older clients name only their HTTP library.
+	q.Client = cmp.Or(string(r.HTTP.Request.Header.Peek("Confluent-Client-Version")), string(r.HTTP.UserAgent()))
 	if q.Query, err = url.ParseQuery(string(r.HTTP.URI().QueryString())); err != nil {
 		return badRequest("%v", err)
 	}

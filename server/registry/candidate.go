@@ -36,14 +36,24 @@ func (r *Registry) candidate(q *Request, s *state, body *submission) *candidate 
 }
 
 // parse also replaces the text with the one to store.
-func (c *candidate) parse() (err error) {
-	if c.parsed == nil {
-		if c.parsed, err = c.registry.parse(c.request, c.state, &c.content); err != nil {
-			return err
-		}
-		c.isDescriptor, c.Text = c.Type == formatProtobuf && c.parsed.Text() != c.Text, c.parsed.Text()
+func (c *candidate) parse() error {
+	if c.parsed != nil {
+		return nil
+	}
+	if err := c.setText(c.Text); err != nil {
+		return err
+	}
+	c.isDescriptor, c.Text = c.Type == formatProtobuf && c.parsed.Text() != c.Text, c.parsed.Text()
+	if c.isDescriptor && c.request.isFromJavaScript() { // Its records do not have the descriptor's indexes.
+		return c.setText(c.Text)
 	}
 	return nil
+}
+
+func (c *candidate) setText(text string) (err error) {
+	c.Text = text
+	c.parsed, err = c.registry.parse(c.request, c.state, &c.content)
+	return err
 }
 
 // among returns the version that has the candidate's schema, or nil. It prefers the exact text, then the same
@@ -88,71 +98,6 @@ func (c *candidate) hasReferencesOf(v *version) bool {
 		return func(r reference) bool { return !slices.Contains(list, r) }
 	}
 	return !slices.ContainsFunc(c.References, lacks(v.References)) && !slices.ContainsFunc(v.References, lacks(c.References))
-}
-
-// skipsMaps reports whether the parsed candidate may come from a Java serializer with normalize.schemas=true, which
-// leaves the entries of maps out of its message indexes, whatever its text says.
-func (c *candidate) skipsMaps() bool { return c.request.flag("normalize") && !c.isDescriptor }
-
-// wanted returns the fingerprint of the version that suits the parsed candidate's client best.
-func (c *candidate) wanted() schemas.Fingerprint {
-	if c.skipsMaps() {
-		return c.parsed.Normalized()
-	}
-	return c.parsed.Fingerprint()
-}
-
-// makePortable gives a parsed candidate the text in which all clients find the same message indexes, if it says which
-// indexes its client writes. An ambiguous text does not: Go and Java print maps first wherever the file has them.
-func (c *candidate) makePortable() (err error) {
-	text := c.parsed.Portable()
-	if text == c.Text || c.parsed.Fingerprint().IsAmbiguous() || !c.registry.config.Log.AllowsSpacers() {
-		return nil
-	}
-	c.Text = text
-	c.parsed, err = c.registry.parse(c.request, c.state, &c.content)
-	return err
-}
-
-// clarifies reports whether the candidate should follow an equal version, because the text of that one would make some
-// clients take its records for another message. Only the latest version is replaced, so a subject never goes back.
-func (c *candidate) clarifies(v *version) bool {
-	if c.parsed == nil || c.parsed.Fingerprint().IsAmbiguous() || c.wanted().IsAmbiguous() {
-		return false
-	}
-	if its := v.fingerprint.Load(); its == nil || !its.IsAmbiguous() { // It is nil if the text has decided.
-		return false
-	}
-	mode, _ := c.registry.checkWritable(c.state, v.subject)
-	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && c.registry.config.Log.AllowsSpacers() && !c.isImported(v)
-}
-
-// adoptText gives the candidate the portable text of the version that it clarifies, if that has the same indexes. The
-// text keeps its comments, and Go could not parse the one that Java prints.
-func (c *candidate) adoptText(v *version) error {
-	old, err := c.registry.parse(c.request, c.state, &v.content)
-	if err != nil || old.Fingerprint().Compiled != c.parsed.Fingerprint().Compiled {
-		return err
-	}
-	c.Text = old.Portable()
-	c.parsed, err = c.registry.parse(c.request, c.state, &c.content)
-	return err
-}
-
-// isImported reports whether a version is a file for others to import. No record has its indexes, and producers must all
-// find the version that those files refer to. Serializers name such a subject after its file.
-func (c *candidate) isImported(v *version) bool {
-	return strings.HasSuffix(v.subject, ".proto") || len(c.state.referrers([]*version{v})) > 0
-}
-
-// misleads reports whether a lookup comes from a Java class whose indexes would name other messages in the version that it
-// has found. Java's own print is exempt, because a team that normalizes everywhere could otherwise not use the file at all.
-func (c *candidate) misleads(v *version) bool {
-	if c.parsed == nil || c.wanted() == c.parsed.Fingerprint() || strings.Contains(v.Text, "map_entry") {
-		return false
-	}
-	its := v.fingerprint.Load() // It is nil if the text has decided.
-	return its != nil && its.Declared != c.wanted().Declared && !c.isImported(v)
 }
 
 // alike returns the versions of all subjects that may have the parsed candidate's schema and references. It spares

@@ -104,13 +104,15 @@ func newNode(t testing.TB, log Log) *testNode {
 	return &testNode{t, r, &http.Client{Transport: transport{r, Routes(), node{}}}}
 }
 
-// call sends a request such as "GET /subjects".
+// call sends a request such as "GET /subjects". A third word is the User-Agent.
 func (n *testNode) call(line, body string) string {
 	method, path, _ := strings.Cut(line, " ")
+	path, agent, _ := strings.Cut(path, " ")
 	request, err := http.NewRequestWithContext(n.t.Context(), method, "http://registry"+path, strings.NewReader(body))
 	if err != nil {
 		n.t.Fatal(err)
 	}
+	request.Header.Set("User-Agent", agent)
 	response, err := n.client.Do(request)
 	if err != nil {
 		n.t.Fatal(err)

@@ -64,16 +64,15 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 		return nil, err
 	}
 	c := r.candidate(q, s, body)
-	v, err := c.among(filter(versions, c.fits))
+	v, err := c.choose(filter(versions, c.fits))
 	if err != nil {
 		return nil, err
 	}
 	if v == nil {
 		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q", q.subject())
 	}
-	if c.misleads(v) {
-		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q: version %d counts maps in its message indexes, and a serializer "+
-			"that normalizes does not; turn normalize.schemas off, or set use.latest.version=true", q.subject(), v.number)
+	if err := c.checkIndexes(v); err != nil {
+		return nil, err
 	}
 	return r.present(q, s, v)
 }
@@ -130,16 +129,16 @@ func (c *candidate) registeredAs(body *submission, versions []*version) (*versio
 		return c.fits(v) && (body.ID <= 0 || v.id == body.ID && !body.Deleted) &&
 			(body.Version <= 0 || v.number == body.Version) && (body.Version != latest || v == newest)
 	})
-	v, err := c.among(versions)
+	v, err := c.choose(versions)
 	if v != nil { // A later version may have added rules to another spelling, and a producer must not miss them.
 		var ruled *version
 		if later := filter(versions, func(l *version) bool { return l.number > v.number && !sameJSON(l.RuleSet, v.RuleSet) }); len(later) > 0 {
-			ruled, err = c.among(later)
+			ruled, err = c.choose(later)
 		}
 		v = cmp.Or(ruled, v)
 	}
-	if v != nil && err == nil && body.ID <= 0 && body.Version <= 0 && c.clarifies(v) {
-		return nil, c.adoptText(v)
+	if v != nil && err == nil && body.ID <= 0 && body.Version <= 0 {
+		return c.keepForIndexes(v)
 	}
 	return v, err
 }

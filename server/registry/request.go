@@ -28,6 +28,7 @@ type Request struct {
 	Body     []byte
 	Caller   Caller
 	User     string // whose share of the turns at parsing the request takes
+	Client   string // its library and version, such as "go/2.15.1"
 
 	endTurn  func() // nil unless the request has a turn at parsing
 	isWriter bool   // The request holds Registry.writing.

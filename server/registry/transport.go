@@ -48,7 +48,7 @@ func (t transport) RoundTrip(request *http.Request) (*http.Response, error) {
 }
 
 func (t transport) serve(request *http.Request) (_ []byte, err error) {
-	q := &Request{Context: request.Context(), Query: request.URL.Query(), Caller: t.caller}
+	q := &Request{Context: request.Context(), Query: request.URL.Query(), Caller: t.caller, Client: request.UserAgent()}
 	if request.Body != nil {
 		defer request.Body.Close()
 		if q.Body, err = io.ReadAll(request.Body); err != nil {

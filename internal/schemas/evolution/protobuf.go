@@ -57,7 +57,13 @@ func (s *schema) parseProtobuf(sources []schemas.Source) (canonical []byte, err 
 		return nil, err
 	}
 	declared := proto.CloneOf(protoutil.ProtoFromFileDescriptor(file))
-	declared.Name = new("default")                           // Confluent's registry uses this name.
+	declared.Name = new("default") // Confluent's registry uses this name.
+	marshal := proto.MarshalOptions{Deterministic: true}.Marshal
+	descriptor, err := marshal(declared) // It keeps the spacers, which JavaScript needs as Java does.
+	if err != nil {
+		return nil, fmt.Errorf("serialize its descriptor: %w", err)
+	}
+	s.model, s.serialized = m, base64.StdEncoding.EncodeToString(descriptor)
 	x := indexer{text: strings.TrimPrefix(s.text, "\uFEFF")} // The parser's offsets leave out a byte order mark.
 	if x.parsed, err = parser.ResultFromAST(linked.Tree, false, reporter.NewHandler(nil)); err != nil {
 		return nil, err
@@ -69,12 +75,6 @@ func (s *schema) parseProtobuf(sources []schemas.Source) (canonical []byte, err 
 		x.declared, x.normalized = x.compiled, x.compiled
 	}
 	s.fingerprint.Compiled, s.fingerprint.Declared, s.normalized = digestOf(x.compiled), digestOf(x.declared), digestOf(x.normalized)
-	marshal := proto.MarshalOptions{Deterministic: true}.Marshal
-	descriptor, err := marshal(declared)
-	if err != nil {
-		return nil, fmt.Errorf("serialize its descriptor: %w", err)
-	}
-	s.model, s.serialized = m, base64.StdEncoding.EncodeToString(descriptor)
 	if s.words, err = normalizeFile(declared); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package evolution
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -10,14 +11,17 @@ import (
 	"github.com/bufbuild/protocompile/parser"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"github.com/stela-db/stela/internal/schemas"
 )
 
 // A record names a nested message by its index, and clients count in two ways. The compiler adds an implicit message for
-// each map and each group, which generated code counts. Confluent's Java client counts the messages that the text declares.
+// each map and each group, which generated code counts. Confluent's clients for Java and JavaScript count only the declared ones.
 //
 // Both agree if no implicit message precedes a declared one. A text can always be written like that: its messages move
 // to the top of their parent, and an empty spacer takes the index of each implicit message among them. Spelling
-// out the entries of the maps would do for Java, but protoc and the clients for Go reject such a text.
+// out the entries of the maps would do for Java, but protoc and the clients for Go reject such a text. Java prints its
+// classes like that, so the portable text turns those entries back into maps.
 
 // spacerSuffix follows the name of an implicit message in that of its spacer.
 const spacerSuffix = "_"
@@ -64,6 +68,28 @@ func isSpacer(message protoreflect.MessageDescriptor) bool {
 	name, hasSuffix := strings.CutSuffix(string(message.Name()), spacerSuffix)
 	parent, isNested := message.Parent().(protoreflect.MessageDescriptor)
 	return hasSuffix && isNested && message.Fields().Len()+message.Messages().Len() == 0 && parent.Messages().ByName(protoreflect.Name(name)) != nil
+}
+
+func (s *schema) HasNestedRecords() bool {
+	m, isProtobuf := s.model.(*protobufModel)
+	if !isProtobuf {
+		return false
+	}
+	used := map[protoreflect.FullName]bool{}
+	for _, message := range m.messages {
+		for i := range message.Fields().Len() {
+			if kind := message.Fields().Get(i).Message(); kind != nil {
+				used[kind.FullName()] = true
+			}
+		}
+	}
+	for name, message := range m.messages {
+		_, isNested := message.Parent().(protoreflect.MessageDescriptor)
+		if isNested && !used[name] && !isSpacer(message) && message.ParentFile().Path() == m.file.Path() {
+			return true
+		}
+	}
+	return false
 }
 
 // An indexer finds the indexes of a file's nested messages, and writes the text in which all clients find the compiler's.
@@ -114,7 +140,7 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 			edits = append(edits, x.keep(node))
 		case !isDeclared || implicit[nested.GetName()] != nil:
 			followsImplicit = true
-			texts[index] = fmt.Sprintf("message %s%s {} /* keeps the indexes below, which records use */", nested.GetName(), spacerSuffix)
+			texts[index] = fmt.Sprintf("message %s%s {} %s", nested.GetName(), spacerSuffix, schemas.SpacerNote)
 		default:
 			x.compiled, x.declared = append(x.compiled, index), append(x.declared, declared)
 			x.normalized = append(x.normalized, declared-entries)
@@ -129,12 +155,40 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 	}
 	linked.NestedType = order
 	node := x.parsed.MessageNode(unlinked).(*ast.MessageNode)
-	if mustMove {
-		edits = x.moveUp(node, edits, texts[:needed])
+	fields, spelled := x.restoreMaps(unlinked, implicit)
+	if mustMove || len(fields) > 0 {
+		edits = append(x.moveUp(node, append(edits, spelled...), texts[:needed]), fields...)
+		slices.SortStableFunc(edits, func(a, b edit) int { return cmp.Compare(a.from, b.from) })
 	}
 	whole := x.keep(node)
 	whole.text = x.apply(whole.from, whole.to, edits)
 	return whole
+}
+
+// restoreMaps returns the edits that turn a message's lists of declared entries into maps, and those declarations.
+func (x *indexer) restoreMaps(unlinked *messageProto, implicit map[string]*messageProto) (fields, entries []edit) {
+	unused := map[string]*messageProto{}
+	for _, nested := range unlinked.GetNestedType() {
+		if implicit[nested.GetName()] != nil {
+			unused[nested.GetName()] = nested
+		}
+	}
+	textOf := func(node ast.Node) string { return x.parsed.AST().NodeInfo(node).RawText() }
+	for _, field := range unlinked.GetField() {
+		list, isList := x.parsed.FieldNode(field).(*ast.FieldNode)
+		entry := unused[shortName(field.GetTypeName())]
+		if !isList || !list.Label.Repeated || len(entry.GetField()) != 2 {
+			continue
+		}
+		if node, isDeclared := x.parsed.MessageNode(entry).(*ast.MessageNode); isDeclared {
+			key, value := x.parsed.FieldNode(entry.GetField()[0]), x.parsed.FieldNode(entry.GetField()[1])
+			kind := fmt.Sprintf("map<%s, %s>", textOf(key.FieldType()), textOf(value.FieldType()))
+			fields = append(fields, edit{x.parsed.AST().NodeInfo(list).Start().Offset, x.keep(list.FldType).to, kind})
+			entries = append(entries, x.keep(node))
+			delete(unused, entry.GetName())
+		}
+	}
+	return fields, entries
 }
 
 // moveUp returns the edits that remove a message's nested messages, and put some texts at its top.
@@ -142,7 +196,7 @@ func (x *indexer) moveUp(node *ast.MessageNode, nested []edit, texts []string) [
 	first := x.keep(node.Decls[0]).from
 	space := x.text[x.spaceBefore(first):first]
 	top := x.keep(node.OpenBrace).to
-	edits := []edit{{top, top, space + strings.Join(texts, space)}}
+	edits := []edit{{top, top, strings.Join(append([]string{""}, texts...), space)}}
 	for _, e := range nested {
 		// The line break before a message may end a comment, so it goes only if another one follows.
 		if rest := strings.TrimLeft(x.text[e.to:], " \t\r"); strings.HasPrefix(rest, "\n") {
