@@ -53,11 +53,13 @@ func (r *versionRow) offset(version int64) record.Offset {
 	return record.Offset(order.Uint64(r.from(version)))
 }
 
+func (r *versionRow) id(version int64) [16]byte { return [16]byte(r.from(version)[8:]) }
+
 // at returns a copy of a version.
 func (r *versionRow) at(version int64) StreamVersion {
 	return StreamVersion{
 		Partition: r.partition(), Key: append([]byte(nil), r.key()...), Version: version,
-		Offset: r.offset(version), EventID: [16]byte(r.from(version)[8:]),
+		Offset: r.offset(version), EventID: r.id(version),
 	}
 }
 

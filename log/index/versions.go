@@ -85,6 +85,40 @@ func (ix *Index) Versions(partition record.Partition, key []byte, from int64, li
 	return versions, nil
 }
 
+// VersionsWithIDs returns those versions of a stream from last down to first that have one of some EventIDs. It looks
+// at every version in between, but copies only those that it returns.
+func (ix *Index) VersionsWithIDs(partition record.Partition, key []byte, first, last int64, ids map[[16]byte]bool) (versions []StreamVersion, err error) {
+	prefix := streamPrefix(partition, key)
+	recent := ix.memtablesOf(partition).stream(prefix) // read before Pebble: they may be flushed in the meantime
+	if recent.first >= 0 {
+		for last = min(last, recent.end()-1); last >= max(first, recent.first); last-- {
+			if ids[recent.version(last).id] {
+				versions = append(versions, recent.at(partition, key, last))
+			}
+		}
+	}
+	if last < max(first, 0) || !ix.mayBeStored(prefix) {
+		return versions, nil
+	}
+	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	if err != nil {
+		return nil, fmt.Errorf("read index: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for ok := seekVersion(it, prefix, last, true); ok; ok = last >= first && it.Prev() {
+		row, err := parseVersionRow(it.Key(), it.Value())
+		if err != nil {
+			return nil, err
+		}
+		for last = min(last, row.newest()); last >= max(first, row.first); last-- {
+			if ids[row.id(last)] {
+				versions = append(versions, row.at(last))
+			}
+		}
+	}
+	return versions, it.Error()
+}
+
 // unflushedVersions are the versions of a stream in the memtables.
 type unflushedVersions struct {
 	first   int64                // -1 if there are none
@@ -93,12 +127,17 @@ type unflushedVersions struct {
 
 func (u *unflushedVersions) end() int64 { return u.first + int64(len(u.buffers[0])+len(u.buffers[1])) }
 
-func (u *unflushedVersions) at(partition record.Partition, key []byte, version int64) StreamVersion {
+func (u *unflushedVersions) version(version int64) *memtableVersion {
 	versions, i := u.buffers[0], version-u.first
 	if i >= int64(len(versions)) {
 		versions, i = u.buffers[1], i-int64(len(versions))
 	}
-	return StreamVersion{Partition: partition, Key: slices.Clone(key), Version: version, Offset: versions[i].offset, EventID: versions[i].id}
+	return &versions[i]
+}
+
+func (u *unflushedVersions) at(partition record.Partition, key []byte, version int64) StreamVersion {
+	v := u.version(version)
+	return StreamVersion{Partition: partition, Key: slices.Clone(key), Version: version, Offset: v.offset, EventID: v.id}
 }
 
 // storedVersions is Versions for what is in Pebble. It appends to versions up to a total length of

@@ -113,6 +113,16 @@ func (m *versionModel) check(t *rapid.T, key string) {
 			t.Fatalf("stream %q from %d, backward %t:\n got %v\nwant %v", key, from, backward, got, want)
 		}
 	}
+	first, ids := rapid.Int64Range(0, head+1).Draw(t, "first"), map[[16]byte]bool{}
+	for _, id := range rapid.SliceOf(rapid.Byte()).Draw(t, "ids") {
+		ids[[16]byte{15: id}] = true
+	}
+	want := slices.DeleteFunc(slices.Clone(versions), func(v StreamVersion) bool { return v.Version < first || v.Version > from || !ids[v.EventID] })
+	slices.Reverse(want)
+	got, err := m.index.VersionsWithIDs(modelPartition, []byte(key), first, from, ids)
+	if m.must(t, err); len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
+		t.Fatalf("stream %q from %d down to %d:\n got %v\nwant %v", key, from, first, got, want)
+	}
 	for _, version := range []int64{head, from} {
 		if len(versions) > 0 && version < versions[0].Version && versions[0].Version > 0 {
 			continue // A stream whose start was dropped is not dense.

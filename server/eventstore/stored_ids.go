@@ -21,8 +21,8 @@ import (
 // The sequencer looks for a retry at its expected version, or among the newest events. This file has the searches that
 // the receiving node makes in its own replica.
 
-// versionsPerSearch is how many versions a search takes from the index at once.
-const versionsPerSearch = 4096
+// versionsPerSearch is how many versions a search looks at between two checks of its deadline.
+const versionsPerSearch = 1 << 16
 
 // A sentStream is what an append has for one stream.
 type sentStream struct {
@@ -178,7 +178,7 @@ func awaitApplied(ctx context.Context, p Partition, end record.Offset) error {
 // usedIDs yields the stored events from version last down to first that have the source and id of a sent event. It
 // includes truncated ones, and reads no other records.
 func (s *Store) usedIDs(ctx context.Context, p Partition, stream *sentStream, first, last int64) iter.Seq2[usedID, error] {
-	candidates := map[streams.EventID]bool{}
+	candidates := map[[16]byte]bool{}
 	for _, e := range stream.events {
 		if len(e.id) > 0 {
 			candidates[streams.HashID(e.id)], candidates[streams.HashIdentity(e.id, e.source)] = true, true
@@ -187,8 +187,8 @@ func (s *Store) usedIDs(ctx context.Context, p Partition, stream *sentStream, fi
 	return func(yield func(usedID, error) bool) {
 		batches := p.OpenBatches()
 		defer batches.Close()
-		for from := last; from >= first; {
-			versions, err := s.config.Index.Versions(p.ID(), stream.key, from, int(min(from-first+1, versionsPerSearch)), true)
+		for from := last; from >= first; from -= versionsPerSearch {
+			versions, err := s.config.Index.VersionsWithIDs(p.ID(), stream.key, max(first, from-versionsPerSearch+1), from, candidates)
 			if err != nil {
 				yield(usedID{}, fmt.Errorf("%w: %w", apierr.ErrStorage, err))
 				return
@@ -197,11 +197,7 @@ func (s *Store) usedIDs(ctx context.Context, p Partition, stream *sentStream, fi
 				yield(usedID{}, fmt.Errorf("the stream was searched only down to version %d: %w", from, apierr.ErrTimedOut))
 				return
 			}
-			from = -1
 			for _, v := range versions {
-				if from = v.Version - 1; !candidates[v.EventID] {
-					continue
-				}
 				if used, err := s.compareStored(ctx, p, batches, stream, v); (used.event >= 0 || err != nil) && !yield(used, err) {
 					return
 				}
