@@ -77,7 +77,7 @@ func services() feature {
 	), []cell{
 		{calls, "orders", listStreams, `"stream"`, listCalls},
 		{timers, "orders", listStreams, `"stream"`, cursors("$order/ops/timers?limit=1000")},
-		{"HTTP: no failing calls", "requests", getTopic, "", often(get("$payment/ops/calls?state=failing"))},
+		{"HTTP: a page of failing calls", "requests", getTopic, "", often(get("$payment/ops/calls?state=failing"))},
 		{"HTTP: no overdue timers", "requests", getTopic, "", often(get("$order/ops/timers?state=overdue"))},
 		{"HTTP: status of a service", "requests", getTopic, "", often(get("$order/ops/status"))},
 		{"HTTP: metrics of a service", "requests", getTopic, "", often(get("$payment/metrics"))},
@@ -90,6 +90,7 @@ func services() feature {
 		{"shop: parked list", "rare", timers, "", shop("parked list order")},
 		{"shop: parked replay", "rare", appendOne, "", shop("parked replay order")},
 		{"console: a service", "requests", getTopic, "", page("/v1/topics/~order-checkpoints", checkpoints("after=end&limit=1"),
-			checkpoints("direction=backward&header=stela-instance&limit=1"), checkpoints("direction=backward&text=checkpoint/&limit=500"))},
+			checkpoints("direction=backward&header=stela-instance&limit=1"), checkpoints("time=30s&header=stela-instance&limit=500"))},
+		{"console: the parked inputs of a story", "rare", timers, "", get("/console" + checkpoints("direction=backward&text=checkpoint/&limit=500"))},
 	}}
 }

@@ -53,6 +53,17 @@ async function seesEnd(story, services, last = /^order.shipped$/) {
   await eventually(async () => assert.equal(await services.page.getByRole('alert').count(), 0));
 }
 
+test('the page of services reads no earlier checkpoints', async (t) => {
+  const services = await open(t);
+  /** @type {string[]} */
+  const reads = [];
+  services.page.on('request', (request) => reads.push(request.url()));
+  await services.visit('services');
+  await services.waitFor(services.row(/^payment/).getByText('1 ready'));
+  assert.ok(reads.some((url) => url.includes('payment-checkpoints/records')));
+  assert.deepEqual(reads.filter((url) => url.includes('text=checkpoint')), []);
+});
+
 test('a service is stopped', async (t) => {
   const [story, services] = await watch(t, 'o1');
   await services.waitFor(services.row(/^payment/).getByText('1 ready'));

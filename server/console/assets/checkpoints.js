@@ -16,6 +16,7 @@ const limit = 500;
 
 export class CheckpointTopic {
   #signal;
+  #withCheckpoints;
   /** @type {Map<string, { record: StoredRecord, entry: Record<string, unknown> }>} The newest record of each key. */
   #entries = new Map();
   /** @type {RecordsPage | undefined} */
@@ -24,10 +25,12 @@ export class CheckpointTopic {
   /**
    * @param {string} name
    * @param {AbortSignal} signal
+   * @param {boolean} withCheckpoints reads the earlier checkpoints too. Each lists the parked inputs, so they can have megabytes.
    */
-  constructor(name, signal) {
+  constructor(name, signal, withCheckpoints) {
     this.name = name;
     this.#signal = signal;
+    this.#withCheckpoints = withCheckpoints;
   }
 
   async update() {
@@ -44,7 +47,7 @@ export class CheckpointTopic {
     const { records: [newest] } = await this.#read({ direction: 'backward', header: statusHeader, limit: 1 });
     if (newest?.time) await this.#read({ time: new Date(Date.parse(newest.time) - maxSilence).toISOString(), header: statusHeader, limit });
     else await this.#read({ direction: 'backward', field: 'release', limit: 1 });
-    await this.#read({ direction: 'backward', text: 'checkpoint/', limit });
+    if (this.#withCheckpoints) await this.#read({ direction: 'backward', text: 'checkpoint/', limit });
     return end;
   }
 

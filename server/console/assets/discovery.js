@@ -32,6 +32,7 @@ const permissionLifetime = 15_000;
 
 export class Discovery {
   #signal;
+  #withCheckpoints;
   /** @type {Map<string, CheckpointTopic>} */
   #topics = new Map();
   /** @type {Map<string, { at: number, mayRead: boolean }>} */
@@ -39,9 +40,13 @@ export class Discovery {
   /** @type {Set<string>} The topics that the user may describe. */
   #listed = new Set();
 
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
+  /**
+   * @param {AbortSignal} signal
+   * @param {{ withCheckpoints?: boolean }} options Without them, a service's checkpoints are incomplete.
+   */
+  constructor(signal, { withCheckpoints = true } = {}) {
     this.#signal = signal;
+    this.#withCheckpoints = withCheckpoints;
   }
 
   /** @returns {Promise<Survey>} */
@@ -95,7 +100,7 @@ export class Discovery {
   /** @param {string} name */
   async #update(name) {
     if (!await this.mayRead(name)) return undefined;
-    const topic = this.#topics.get(name) ?? new CheckpointTopic(name, this.#signal);
+    const topic = this.#topics.get(name) ?? new CheckpointTopic(name, this.#signal, this.#withCheckpoints);
     try {
       await topic.update();
       return topic;

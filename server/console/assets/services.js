@@ -25,7 +25,7 @@ const timerGrace = 5000;
 /** @param {Page} page */
 export function servicesView(page) {
   page.setTitle('Services');
-  const [discovery, trends] = [new Discovery(page.signal), new Trends()];
+  const [discovery, trends] = [new Discovery(page.signal, { withCheckpoints: false }), new Trends()];
   /** @type {Column<Row>[]} */
   const columns = [
     { title: 'Service', wide: true, sort: (s) => s.name, cell: (s) => [s.topic ? link('streams', { topic: s.topic }, s.name) : h('bdi', {}, shorten(s.name)), !s.topic && h('small', {}, ' read model')] },
