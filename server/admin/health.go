@@ -56,22 +56,12 @@ type ShardHealth struct {
 func (a *Admin) Health(ctx context.Context) Health {
 	replicas := a.broker.Replicas(ctx)
 	h := Health{Nodes: a.reports(ctx, replicas.Nodes())}
-	partitions := map[record.Shard]int{}
-	var demanding []string
-	for topic := range a.broker.View().Topics() {
-		if topic.Options.MinInsyncEnforced && topic.Options.MinInsyncReplicas > len(h.Nodes) {
-			demanding = append(demanding, topic.Name)
-		}
-		for _, p := range topic.Partitions {
-			partitions[p.Shard]++
-		}
-	}
+	view := a.broker.View()
 	for _, s := range a.broker.Status().Shards {
-		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
+		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: view.PartitionsIn(s.Shard)})
 	}
-	seen := observations{nodes: h.Nodes, shards: h.Shards, racks: a.racks(h.Nodes), retentionPaused: a.broker.View().IsRetentionPaused()}
-	slices.Sort(demanding)
-	seen.leaderRacks, seen.demanding = a.broker.View().LeaderRacks(), demanding
+	seen := observations{nodes: h.Nodes, shards: h.Shards, racks: a.racks(h.Nodes), retentionPaused: view.IsRetentionPaused()}
+	seen.leaderRacks, seen.demanding = view.LeaderRacks(), view.TopicsDemanding(len(h.Nodes))
 	seen.addDistances()
 	seen.advice.Summary, seen.advice.NextStep = a.config.Setup.Advice()
 	h.Diagnosis, h.Problems = seen.diagnose()

@@ -339,6 +339,10 @@ func (v *View) setGroup(g *Group) {
 	if v.groups = v.groups.put(g.Name, g); g.isRemnant() && len(g.former) == 0 {
 		v.groups = v.groups.remove(g.Name)
 	}
+	v.letterQueues = v.letterQueues.remove(letterKey(old.Options.DeadLetterTopic, g.Name))
+	if topic := g.Options.DeadLetterTopic; topic != "" {
+		v.letterQueues = v.letterQueues.put(letterKey(topic, g.Name), struct{}{})
+	}
 	for _, s := range slices.Concat(old.Subscriptions, g.Subscriptions) {
 		v.indexTraits(g, s.Topic)
 	}

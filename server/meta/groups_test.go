@@ -86,6 +86,53 @@ func TestQueueStarts(t *testing.T) {
 	}
 }
 
+func TestQueuesOfATopic(t *testing.T) {
+	m := newMachine(t, nil)
+	raiseLevel(t, m)
+	for _, name := range []string{"t", "dlq.a", "dlq.ab"} {
+		mustCreate(t, m, CreateTopic{Name: name, Partitions: 1, ReplicationFactor: -1, Configs: []Setting{{KeyTakesDeadLetters, new("true")}}})
+	}
+	expect := func(want string, topics ...string) {
+		t.Helper()
+		var exported bytes.Buffer
+		imported := m.reset()
+		if err := errors.Join(m.Export(&exported), imported.Import(&exported)); err != nil {
+			t.Fatal(err)
+		}
+		for _, v := range []*View{m.View(), imported.View()} {
+			var asked []*Topic
+			for _, name := range topics {
+				asked = append(asked, v.TopicByName(name))
+			}
+			got := ""
+			for _, g := range v.QueuesOf(asked...) {
+				got += g.Name
+			}
+			if got != want {
+				t.Errorf("the queues of %v are %q, want %q", topics, got, want)
+			}
+		}
+	}
+	configure := func(letters string) {
+		if err := configureGroup(t, m, KeyDeadLetterTopic+"="+letters); err != nil {
+			t.Fatal(err)
+		}
+	}
+	id := m.View().TopicByName("t").ID
+	do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id}}})
+	do(t, m, &AlterQueue{Name: "p", Start: []QueueStart{{Topic: id}}})
+	configure("dlq.ab")
+	expect("pq", "t", "dlq.ab")
+	expect("q", "dlq.ab")
+	expect("", "dlq.a")
+	configure("dlq.a")
+	expect("", "dlq.ab")
+	do(t, m, &AlterQueue{Name: "p", Remove: []record.TopicID{id}})
+	expect("q", "t")
+	do(t, m, &AlterQueue{Name: "q", Delete: true, DeleteConfigs: true})
+	expect("", "t", "dlq.a")
+}
+
 func TestOldestDeletedQueuesAreForgotten(t *testing.T) {
 	m := newMachine(t, nil)
 	raiseLevel(t, m)

@@ -3,6 +3,7 @@ package meta
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
@@ -13,6 +14,7 @@ type queueTrait string
 
 const (
 	backsOff     queueTrait = "b"
+	consumes     queueTrait = "c"
 	delays       queueTrait = "d"
 	delaysExpire queueTrait = "e"
 	holds        queueTrait = "h"
@@ -22,7 +24,7 @@ const (
 func (v *View) indexTraits(g *Group, topic record.TopicID) {
 	o, changed := &g.Options, false
 	checked := o.Delays && g.Restricts(topic)
-	for trait, has := range map[queueTrait]bool{backsOff: o.Backoff > 0, delays: checked, delaysExpire: checked && !o.HoldsRetention, holds: o.HoldsRetention} {
+	for trait, has := range map[queueTrait]bool{consumes: true, backsOff: o.Backoff > 0, delays: checked, delaysExpire: checked && !o.HoldsRetention, holds: o.HoldsRetention} {
 		key, before := string(topic[:])+string(trait)+g.Name, v.hasQueue(topic, trait)
 		if has && g.Consumes(topic) {
 			v.traits = v.traits.put(key, struct{}{})
@@ -39,14 +41,33 @@ func (v *View) indexTraits(g *Group, topic record.TopicID) {
 }
 
 func (v *View) queuesWith(topic record.TopicID, trait queueTrait) iter.Seq[string] {
+	return suffixes(&v.traits, string(topic[:])+string(trait))
+}
+
+// suffixes yields the rest of each key that has a prefix.
+func suffixes(keys *sortedMap[string, struct{}], prefix string) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		prefix := string(topic[:]) + string(trait)
-		for key := range v.traits.from(prefix) {
-			if name, found := strings.CutPrefix(key, prefix); !found || !yield(name) {
+		for key := range keys.from(prefix) {
+			if rest, found := strings.CutPrefix(key, prefix); !found || !yield(rest) {
 				return
 			}
 		}
 	}
+}
+
+func letterKey(topic, queue string) string { return topic + "\x00" + queue }
+
+// QueuesOf returns the groups that consume one of the topics or have their dead letters there, sorted by name.
+func (v *View) QueuesOf(topics ...*Topic) (queues []*Group) {
+	var names []string
+	for _, t := range topics {
+		names = slices.AppendSeq(slices.AppendSeq(names, v.queuesWith(t.ID, consumes)), suffixes(&v.letterQueues, letterKey(t.Name, "")))
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		queues = append(queues, v.Group(name))
+	}
+	return queues
 }
 
 func (v *View) hasQueue(topic record.TopicID, trait queueTrait) bool {

@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -22,6 +23,8 @@ type View struct {
 	// collidingNames has the names that contain a dot or an underscore, each with its collisionKey as a prefix.
 	collidingNames sortedMap[string, struct{}]
 	ranges         sortedMap[uint32, partitionRange] // by the first partition number
+	// demanding has the names of the topics that enforce a min.insync.replicas above 1, by their demandKey.
+	demanding sortedMap[string, string]
 
 	access   *access.Rules
 	brokers  []*Broker                   // sorted by number
@@ -37,6 +40,7 @@ type View struct {
 	groups          sortedMap[string, *Group]
 	defaultGroup    *Group
 	traits          sortedMap[string, struct{}] // the topic id, a queueTrait and the name of each queue that has it
+	letterQueues    sortedMap[string, struct{}] // the name of a dead-letter topic, a zero byte and the name of each group that names it
 	queuePartitions int
 
 	nextPartition      uint32
@@ -90,6 +94,23 @@ func (v *View) TopicCount() int { return v.byName.count }
 // PartitionCount returns how many partitions there are.
 func (v *View) PartitionCount() int { return v.partitions }
 
+// PartitionsIn returns how many partitions a shard has.
+func (v *View) PartitionsIn(shard record.Shard) int { return int(v.partitionsPerShard[shard]) }
+
+// TopicsDemanding returns the sorted names of the topics that reject writes in a cluster of so many nodes, because of
+// their min.insync.replicas.
+func (v *View) TopicsDemanding(nodes int) (names []string) {
+	for _, name := range v.demanding.from(demandKey(nodes+1, "")) {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names
+}
+
+func demandKey(replicas int, topic string) string {
+	return string(binary.BigEndian.AppendUint64(nil, uint64(replicas))) + topic
+}
+
 // DeletedPartitions returns how many partitions the cluster has ever deleted.
 func (v *View) DeletedPartitions() int { return int(v.nextPartition) - v.partitions }
 
@@ -134,6 +155,12 @@ func (v *View) Deletions() uint64 { return v.deletions }
 // The methods below modify a view that is not published yet.
 
 func (v *View) setTopic(t *Topic) {
+	if old := v.TopicByName(t.Name); old != nil {
+		v.demanding = v.demanding.remove(demandKey(old.Options.MinInsyncReplicas, t.Name))
+	}
+	if o := &t.Options; o.MinInsyncEnforced && o.MinInsyncReplicas > 1 {
+		v.demanding = v.demanding.put(demandKey(o.MinInsyncReplicas, t.Name), t.Name)
+	}
 	v.byName = v.byName.put(t.Name, t)
 	v.byID = v.byID.put(string(t.ID[:]), t)
 }
@@ -164,6 +191,7 @@ func (v *View) addPartitions(t *Topic, base int) {
 }
 
 func (v *View) removeTopic(t *Topic) {
+	v.demanding = v.demanding.remove(demandKey(t.Options.MinInsyncReplicas, t.Name))
 	v.byName = v.byName.remove(t.Name)
 	v.byID = v.byID.remove(string(t.ID[:]))
 	if key, ok := collisionKey(t.Name); ok {

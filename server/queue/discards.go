@@ -2,7 +2,6 @@ package queue
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/stela-db/stela/log/record"
@@ -35,14 +34,14 @@ func (s *Service) BacklogOfQueue(ctx context.Context, name string) *Backlog {
 
 // BacklogOfTopics is called before topics are deleted.
 func (s *Service) BacklogOfTopics(ctx context.Context, topics ...record.TopicID) *Backlog {
-	view, isDeleted := s.broker.View(), map[record.TopicID]bool{}
+	view := s.broker.View()
+	var deleted []*meta.Topic
 	for _, id := range topics {
-		isDeleted[id] = true
+		if t := view.TopicByID(id); t != nil {
+			deleted = append(deleted, t)
+		}
 	}
-	return s.backlogOf(ctx, view, slices.DeleteFunc(slices.Collect(view.Groups()), func(g *meta.Group) bool {
-		letters := view.TopicByName(g.Options.DeadLetterTopic)
-		return (letters == nil || !isDeleted[letters.ID]) && !slices.ContainsFunc(view.TopicsOf(g), func(t *meta.Topic) bool { return isDeleted[t.ID] })
-	})...)
+	return s.backlogOf(ctx, view, view.QueuesOf(deleted...)...)
 }
 
 func (s *Service) backlogOf(ctx context.Context, view *meta.View, queues ...*meta.Group) *Backlog {
