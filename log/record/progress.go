@@ -11,6 +11,10 @@ import (
 // ProgressTag is the tagged field with which Kafka's requests for a share group's offsets carry a Progress.
 const ProgressTag = 21335
 
+// TopicsTag is the tagged field with which a ListGroups request asks only for the queues of some topics. It has
+// their names, separated by commas.
+const TopicsTag = 21336
+
 // A Progress says which records of a partition a queue has settled, in a form that a copy of the partition can
 // take over. One offset cannot say that, because a delayed job stays behind while later ones are finished.
 type Progress struct {

@@ -33,8 +33,9 @@ func newQueueCollector(config *Config) func(metrics.Emit) {
 	return func(emit metrics.Emit) {
 		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 		defer cancel()
-		members := config.Queues.Coordinated()
-		queues := slices.DeleteFunc(slices.Collect(config.Broker.View().Groups()), func(g *meta.Group) bool {
+		groups := config.Broker.View().Groups()
+		members := config.Queues.Coordinated(groups)
+		queues := slices.DeleteFunc(slices.Collect(groups), func(g *meta.Group) bool {
 			_, here := members[g.Name]
 			return !here
 		})

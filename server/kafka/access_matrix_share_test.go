@@ -1,8 +1,11 @@
 package kafka_test
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 )
 
@@ -13,6 +16,19 @@ func shareRules(rules map[int16][]accessRule) map[int16][]accessRule {
 	inSession := func(a *apiTest, name string) *shareWorker {
 		return &shareWorker{apiTest: a, group: name, member: "m", epoch: 1}
 	}
+	rules[16] = append(rules[16], accessRule{
+		name: "the queues of a topic", from: 3, prepare: withQueue,
+		request: func(_ *apiTest, name string) kmsg.Request {
+			in := kmsg.NewPtrListGroupsRequest()
+			in.UnknownTags.Set(record.TopicsTag, []byte(name))
+			return in
+		},
+		needs: allOf(permission{access.Describe, access.Group, hidden}, permission{access.Describe, access.Topic, hidden}),
+		code: codeOf(func(out *kmsg.ListGroupsResponse) int16 {
+			isQueue := func(g kmsg.ListGroupsResponseGroup) bool { return g.ProtocolType == "share" }
+			return firstError(out.ErrorCode, hiddenUnless(slices.ContainsFunc(out.Groups, isQueue)))
+		}),
+	})
 	rules[76] = []accessRule{{
 		prepare: withShareMember,
 		request: func(_ *apiTest, name string) kmsg.Request { return shareHeartbeatRequest(name, "m", 0, name) },

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/log/record"
+
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -36,6 +38,16 @@ func (s *shareTest) expectGroups(in *kmsg.ListGroupsRequest, want string) {
 	}
 	slices.Sort(groups)
 	s.check("wanted "+want, out.ErrorCode == 0 && strings.Join(groups, " ") == want, groups)
+}
+
+func TestListTheShareGroupsOfTopics(t *testing.T) {
+	runShareTest(t, func(s *shareTest) {
+		for topics, want := range map[string]string{"absent,jobs,jobs": "workers:share:share:Empty", "absent": "", "": ""} {
+			in := kmsg.NewPtrListGroupsRequest()
+			in.UnknownTags.Set(record.TopicsTag, []byte(topics))
+			s.expectGroups(in, want)
+		}
+	})
 }
 
 func TestShareGroupCannotTakeAConsumerGroupsName(t *testing.T) {

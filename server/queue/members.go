@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"math"
 	"slices"
@@ -186,10 +187,10 @@ func (s *Service) coordinate(ctx context.Context, name string) (*leadership, err
 	return s.lead(ctx, shard)
 }
 
-// Coordinated returns the queues that this node coordinates, with the number of members of each.
-func (s *Service) Coordinated() map[string]int {
+// Coordinated returns those of the groups that are queues which this node coordinates, with the number of members of each.
+func (s *Service) Coordinated(groups iter.Seq[*meta.Group]) map[string]int {
 	counts := map[string]int{}
-	for g := range s.broker.View().Groups() {
+	for g := range groups {
 		shard, err := s.broker.CoordinatorShardOf(g.Name)
 		if !g.IsQueue || err != nil {
 			continue

@@ -8,11 +8,13 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/log/record"
 )
 
 // Commands on topics use this file to say which queues lose messages. That is only advice, so they
@@ -25,18 +27,42 @@ type TopicQueue struct {
 	configs map[string]string
 }
 
-// DescribeQueues returns the queues that the user may describe.
-func DescribeQueues(ctx context.Context, cl *kgo.Client) (queues []TopicQueue) {
+// queuesOf returns the names of the queues that consume one of the topics or have their dead letters there. A node of an
+// earlier release names all queues.
+func queuesOf(ctx context.Context, cl *kgo.Client, topics []string) (names []string) {
+	request := kmsg.NewPtrListGroupsRequest()
+	request.TypesFilter = []string{"share"}
+	request.UnknownTags.Set(record.TopicsTag, []byte(strings.Join(topics, ",")))
+	_ = command.RetryElection(ctx, func() error { // A failure leaves no names.
+		response, err := request.RequestWith(ctx, cl)
+		if err == nil {
+			err = kerr.ErrorForCode(response.ErrorCode)
+		}
+		if err != nil {
+			return err
+		}
+		for _, g := range response.Groups {
+			if g.ProtocolType == "share" {
+				names = append(names, g.Group)
+			}
+		}
+		return nil
+	})
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// DescribeQueues returns at least those queues of the topics that the user may describe.
+func DescribeQueues(ctx context.Context, cl *kgo.Client, topics ...string) (queues []TopicQueue) {
 	ctx, cancel := context.WithTimeout(ctx, cli.DialTimeout)
 	defer cancel()
-	adm := kadm.NewClient(cl)
-	names, _ := command.ListQueues(ctx, adm)
+	names := queuesOf(ctx, cl, topics)
 	if len(names) == 0 {
 		return nil
 	}
-	described, _ := adm.DescribeShareGroupOffsets(ctx, names...)
+	described, _ := kadm.NewClient(cl).DescribeShareGroupOffsets(ctx, names...)
 	request := kmsg.NewPtrDescribeConfigsRequest()
-	for _, name := range slices.Sorted(slices.Values(names)) {
+	for _, name := range names {
 		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
 			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: name,
 			ConfigNames: []string{queueConfigOf[deadLettersFlag], queueConfigOf["hold-retention"]},
@@ -93,7 +119,7 @@ func WarnAboutCleanup(ctx context.Context, g *cli.Globals, cl *kgo.Client, topic
 	if !compacts && !isLimit("retention.ms") && !isLimit("retention.bytes") {
 		return
 	}
-	for _, q := range DescribeQueues(ctx, cl) {
+	for _, q := range DescribeQueues(ctx, cl, topics...) {
 		for _, topic := range topics {
 			if atRisk := compacts && q.offsets[topic] != nil || q.unsettled(topic, nil) > 0; atRisk && !strings.EqualFold(q.configs[queueConfigOf["hold-retention"]], "true") {
 				fmt.Fprintf(g.Err, "warning: retention and compaction of topic %s do not wait for queue %s; see 'stela queue alter --hold-retention'\n", topic, command.Escape(q.name))

@@ -21,7 +21,7 @@ func newTopicDelete(g *cli.Globals) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			queues := queuecmd.DescribeQueues(cmd.Context(), cl)
+			queues := queuecmd.DescribeQueues(cmd.Context(), cl, args...)
 			if g.Asks() {
 				for _, topic := range args {
 					queuecmd.WarnAboutLosses(g, queues, topic, nil)

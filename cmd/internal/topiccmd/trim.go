@@ -74,7 +74,7 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 	}
 	if len(cuts) > 0 {
 		c.warnAboutUnread(ctx, adm, plan)
-		queuecmd.WarnAboutLosses(c.Globals, queuecmd.DescribeQueues(ctx, cl), topic, plan)
+		queuecmd.WarnAboutLosses(c.Globals, queuecmd.DescribeQueues(ctx, cl, topic), topic, plan)
 	}
 	if c.dryRun || len(cuts) == 0 {
 		return c.Print(plan, trimTable(plan))
