@@ -137,10 +137,13 @@ func (r *Registry) Write(w io.Writer) error {
 			return fmt.Errorf("encode metrics: %w", err)
 		}
 	}
+	sorted := make([][]byte, 0, len(texts))
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
-		if _, err := texts[name].WriteTo(w); err != nil {
-			return fmt.Errorf("write metrics: %w", err)
-		}
+		sorted = append(sorted, texts[name].Bytes())
+	}
+	// With a write for each family, the buffer of a response would be copied dozens of times while it grows.
+	if _, err := w.Write(bytes.Join(sorted, nil)); err != nil {
+		return fmt.Errorf("write metrics: %w", err)
 	}
 	return nil
 }
