@@ -88,11 +88,15 @@ func (ix *Index) Versions(partition record.Partition, key []byte, from int64, li
 // VersionsWithIDs returns those versions of a stream from last down to first that have one of some EventIDs. It looks
 // at every version in between, but copies only those that it returns.
 func (ix *Index) VersionsWithIDs(partition record.Partition, key []byte, first, last int64, ids map[[16]byte]bool) (versions []StreamVersion, err error) {
+	var ends [256]bool // The ids are hashes, so one byte rules out most versions without a lookup in the map.
+	for id := range ids {
+		ends[id[15]] = true
+	}
 	prefix := streamPrefix(partition, key)
 	recent := ix.memtablesOf(partition).stream(prefix) // read before Pebble: they may be flushed in the meantime
 	if recent.first >= 0 {
 		for last = min(last, recent.end()-1); last >= max(first, recent.first); last-- {
-			if ids[recent.version(last).id] {
+			if id := recent.version(last).id; ends[id[15]] && ids[id] {
 				versions = append(versions, recent.at(partition, key, last))
 			}
 		}
@@ -111,7 +115,7 @@ func (ix *Index) VersionsWithIDs(partition record.Partition, key []byte, first, 
 			return nil, err
 		}
 		for last = min(last, row.newest()); last >= max(first, row.first); last-- {
-			if ids[row.id(last)] {
+			if id := row.id(last); ends[id[15]] && ids[id] {
 				versions = append(versions, row.at(last))
 			}
 		}
