@@ -173,7 +173,7 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 	return nil
 }
 
-func awaitHeartbeat(ctx context.Context) bool { return sleep.For(ctx, memberHeartbeat) == nil }
+func awaitHeartbeat(ctx context.Context) bool { return sleep.UntilTick(ctx, memberHeartbeat) == nil }
 
 // otherCohorts returns the cohort of each other instance in the group.
 func (m *member) otherCohorts(ctx context.Context) (cohorts []string, err error) {

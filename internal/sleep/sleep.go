@@ -19,3 +19,9 @@ func For(ctx context.Context, d time.Duration) error {
 	}
 	return ctx.Err()
 }
+
+// UntilTick is For until the next multiple of a period on the wall clock. Loops that wait in this way run together, so a
+// process wakes up once for all of them, and their writes can share a sync.
+func UntilTick(ctx context.Context, period time.Duration) error {
+	return For(ctx, period-time.Duration(time.Now().UnixNano())%period)
+}

@@ -30,3 +30,15 @@ func TestFor(t *testing.T) {
 		}
 	})
 }
+
+func TestUntilTick(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		start := time.Now() // A bubble starts at midnight.
+		time.Sleep(300 * time.Millisecond)
+		for _, want := range []time.Duration{time.Second, 2 * time.Second} {
+			if err := sleep.UntilTick(t.Context(), time.Second); err != nil || time.Since(start) != want {
+				t.Errorf("woke after %v with %v, want %v", time.Since(start), err, want)
+			}
+		}
+	})
+}

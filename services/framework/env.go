@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	pause "github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/framework/internal/placement"
 )
@@ -92,12 +93,12 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// every calls step after each period, until step fails or ctx ends.
-func every(ctx context.Context, period time.Duration, step func() error) (err error) {
-	for err == nil {
-		if err = sleep(ctx, period); err == nil {
-			err = step()
+// every calls step at each multiple of a period, until step fails or ctx ends.
+func every(ctx context.Context, period time.Duration, step func() error) error {
+	for pause.UntilTick(ctx, period) == nil {
+		if err := step(); err != nil {
+			return err
 		}
 	}
-	return err
+	return context.Cause(ctx)
 }

@@ -53,7 +53,7 @@ func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, func(t *testing.T, f *fleet) {
 				a, b := f.start(), f.start()
-				time.Sleep(15500 * time.Millisecond) // This is between two checkpoints.
+				time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(16100 * time.Millisecond))) // This is just after a checkpoint.
 				test.end(f, a, b)
 				// The stop finishes the job's call if that instance happens to own the stream.
 				end, err := f.log.EndOffsets(t.Context(), f.jobs().Topics()[0].Name)
