@@ -145,9 +145,8 @@ func (a *routes) command(ctx context.Context, name, stream, key string, body []b
 	result, err := a.service.command(ctx, command)
 	if err == nil {
 		err = a.service.read(func(tx *state.Tx) error {
-			topic := a.definition.Topic
-			if offsets := a.service.session.reached(tx)[topic]; len(offsets) > 0 {
-				reached(client.Offsets{topic: offsets})
+			if offsets := a.service.session.reached(tx); len(offsets) > 0 {
+				reached(offsets)
 			}
 			return nil
 		})

@@ -49,8 +49,9 @@ type session struct {
 	announcer *announcer
 	declared  []client.Topic
 
-	ready  atomic.Bool  // the topics were folded up to their ends at the start
-	target atomic.Int64 // number of events below those ends
+	ready      atomic.Bool  // the topics were folded up to their ends at the start
+	target     atomic.Int64 // number of events below those ends
+	partitions atomic.Int32 // of the service's own topic; a new one ends the session
 }
 
 // newSession returns a session that ends with ctx at the latest.
@@ -162,6 +163,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		return err
 	}
 	s.target.Store(end.Events())
+	s.partitions.Store(int32(len(end[s.definition.Topic])))
 	for _, topic := range s.declared {
 		if partitions := len(end[topic.Name]); topic.Name == s.definition.Topic && partitions < int(topic.Partitions) {
 			s.logger.Warn("an existing topic keeps its partitions, which limit how many instances share the work",
@@ -173,7 +175,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
 		func() error { return s.shared.resetAfterLoss(ctx) },
-		func() error { return s.shared.declare(ctx, int32(len(end[s.definition.Topic]))) },
+		func() error { return s.shared.declare(ctx, s.partitions.Load()) },
 		func() error { s.announcer.start(identity); return nil },
 		func() error { return s.release.awaitSiblings(ctx) },
 		func() error { return s.store.prepare(ctx) },
@@ -226,11 +228,20 @@ func (s *session) checkLag() error {
 	return s.topics.monitor.check(s.now(), s.excuse(folded))
 }
 
-// reached returns offsets after all events that this instance has decided on or appended, for a consistency token.
+// reached returns offsets after all events that this instance has decided on or appended, for a consistency token. It
+// has only the service's own topic, and is empty if that has no events.
 func (s *session) reached(tx *state.Tx) client.Offsets {
-	if s.division == nil {
-		return tx.Folded()
+	topic, offsets := s.definition.Topic, client.Offsets{}
+	if s.division != nil {
+		if seen, _ := s.writer.folder.seen.Current(); len(seen[topic]) > 0 {
+			offsets[topic] = seen[topic]
+		}
+		return offsets
 	}
-	seen, _ := s.writer.folder.seen.Current()
-	return seen
+	for partition := range s.partitions.Load() { // These rows are in memory, whereas Tx.Folded would scan the database.
+		if next := tx.FoldedAt(topic, partition); next > 0 {
+			offsets.Set(topic, partition, next)
+		}
+	}
+	return offsets
 }
