@@ -13,6 +13,7 @@ import (
 
 const (
 	batchHeaderBytes = 61
+	batchEpochAt     = 12
 	batchCRCFrom     = 21 // the checksum covers everything from here on
 
 	// recordOverheadBytes is an estimate of the size of a record without its data.
