@@ -202,6 +202,9 @@ func (p *fakePartition) StreamStart([]byte) (layout.StreamStart, error) {
 }
 
 func (p *fakePartition) Produce(ctx context.Context, f *frame.Frame, _ bool) error {
+	if len(f.Bytes()) > p.MaxBatchBytes() {
+		return apierr.ErrMessageTooLarge
+	}
 	for r, err := range records(f.Bytes()) {
 		builder := record.NewBuilder()
 		builder.Add(0, r.Key, r.Value, r.Headers)

@@ -27,7 +27,7 @@ const maxConcurrentAppends = 32
 // that the producer chose. After an error, some of the records may be stored. With noRetry, an event
 // that cannot be compared with a cold one counts as new.
 func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch, noRetry bool) error {
-	groups, err := s.groupRecords(batch, len(topic.Partitions))
+	groups, err := s.groupRecords(batch, len(topic.Partitions), min(chosen.MaxBatchBytes(), maxAppendBytes))
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 	return err
 }
 
-// A recordGroup holds records that are appended together, in batches that fit into a message between nodes.
+// A recordGroup holds records that are appended together, in batches that fit into the topic and into a message between nodes.
 type recordGroup struct {
 	partition int32 // noStream for the records without a key
 	batches   []*record.Builder
@@ -73,8 +73,8 @@ type recordGroup struct {
 const noStream = -1
 
 // groupRecords returns the records of a batch by partition. None of them expects a version, so no stream's
-// conflict can reject the records of another.
-func (s *Store) groupRecords(batch record.Batch, partitions int) ([]*recordGroup, error) {
+// conflict can reject the records of another. The new batches are not compressed, so each is cut at maxBytes.
+func (s *Store) groupRecords(batch record.Batch, partitions, maxBytes int) ([]*recordGroup, error) {
 	byPartition := map[int32]*recordGroup{}
 	var groups []*recordGroup
 	for r, err := range s.config.Records(batch) {
@@ -91,14 +91,14 @@ func (s *Store) groupRecords(batch record.Batch, partitions int) ([]*recordGroup
 			byPartition[partition] = group
 			groups = append(groups, group)
 		}
-		group.add(&r, batch.Timestamp(&r))
+		group.add(&r, batch.Timestamp(&r), maxBytes)
 	}
 	return groups, nil
 }
 
-func (g *recordGroup) add(r *record.Record, timestamp int64) {
+func (g *recordGroup) add(r *record.Record, timestamp int64, maxBytes int) {
 	id, _ := streams.EventIdentity(r)
-	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
+	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxBytes {
 		g.batches = append(g.batches, record.NewBuilder())
 	}
 	g.batches[len(g.batches)-1].Add(timestamp, r.Key, r.Value, r.Headers)

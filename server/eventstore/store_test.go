@@ -308,6 +308,21 @@ func batchOf(t *testing.T, pairs ...string) record.Batch {
 	return batch
 }
 
+// A producer's batch may fit into the topic's limit only because it is compressed.
+func TestRepartitionStaysWithinTheLimitOfABatch(t *testing.T) {
+	onEachNode(t, func(t *testing.T, c *fakeCluster, s *Store) {
+		chosen := c.partitionOf("k")
+		value := strings.Repeat("v", chosen.MaxBatchBytes()/5) // It is also the id, so three records exceed the limit.
+		batch := batchOf(t, "k=a"+value, "k=b"+value, "k=c"+value)
+		if err := s.Repartition(t.Context(), c.topics["events"], chosen, batch, false); err != nil {
+			t.Fatal(err)
+		}
+		if chosen.next != 3 {
+			t.Errorf("the partition has %d records, want 3", chosen.next)
+		}
+	})
+}
+
 func TestRepartition(t *testing.T) {
 	onEachNode(t, func(t *testing.T, c *fakeCluster, s *Store) {
 		chosen, other := c.partitionOf("k"), "l"
