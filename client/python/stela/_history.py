@@ -72,6 +72,10 @@ class LazyEvents(UserList[StoredEvent]):
     It does not inherit from list, because native code would bypass its methods and find it empty.
     """
 
+    def __new__(cls, rows: Any, decoded: object = None) -> Any:
+        """Returns a plain list to code that copies a list by calling its type, as dataclasses.asdict does."""
+        return list(rows) if decoded is None else super().__new__(cls)
+
     def __init__(self, rows: list[bytes], decoded: dict[int, StoredEvent]) -> None:
         self._rows, self._positions, self._decoded = rows, range(len(rows)), decoded
         self._all: list[StoredEvent] | None = None

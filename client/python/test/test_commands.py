@@ -3,6 +3,7 @@
 import copy
 import pickle
 from collections.abc import Callable
+from dataclasses import asdict, make_dataclass
 from typing import Any
 from unittest.mock import patch
 
@@ -96,6 +97,12 @@ class Commands(Case):
             self.assertEqual(plain, history)
         with self.assertRaises(IndexError):
             self.history()[3]
+
+    def test_state_that_holds_a_history_converts_to_a_dict(self) -> None:
+        events, history = [StoredEvent("t", 1, version=0, offset=0)], History("origin")
+        history.extend(events)
+        state = make_dataclass("State", ["events"])
+        self.assertEqual(asdict(state(history.view("c", {}).events)), asdict(state(events)))
 
     def test_commands_that_have_read_the_same_events_add_them_once(self) -> None:
         events = [StoredEvent("t", id=id, version=n, offset=n) for n, id in enumerate(["a/1/0", "a/1/1", "a/x", "b\n/0"])]
