@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/internal/placed"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/internal/schemas/formats"
 	"github.com/stela-db/stela/internal/testkit/bubble"
@@ -120,6 +121,30 @@ func TestRegistryPermissionsFollowTopics(t *testing.T) {
 			n.expect(admin, "GET /v1/topics/__audit_log/records?limit=200", "", 200, part)
 		}
 		n.expect(admin, "GET /metrics", "", 200, "stela_registry_schemas 1\n")
+	}, withRegistry)
+}
+
+// Python and JavaScript send the same descriptor, and only Python's records have the indexes that spacers keep.
+func TestRegistryKnowsSerializersByTheirHeaders(t *testing.T) {
+	const file = `syntax = "proto3"; message E { map<string, string> labels = 1; message Paid {} }`
+	parsed, err := evolution.Parse("PROTOBUF", []schemas.Source{{Text: file}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	body := `{"schemaType":"PROTOBUF","schema":"` + parsed.Serialized() + `"}`
+	withSecuredNode(t, func(n *securedNode) {
+		const withSpacers, plain = `"id":1,`, `"id":2,`
+		for i, test := range []struct {
+			header []string
+			want   string
+		}{
+			{nil, withSpacers},
+			{[]string{"Confluent-Client-Version", "javascript/1.10.1"}, plain},
+			{[]string{"User-Agent", "axios/1.7.3"}, plain},
+			{[]string{"Confluent-Client-Version", "python/2.16.1", "User-Agent", "axios/1.7.3"}, withSpacers},
+		} {
+			n.expect(who{certificate: true}, fmt.Sprintf("POST /schema-registry/subjects/s%d/versions", i), body, 200, test.want, test.header...)
+		}
 	}, withRegistry)
 }
 
