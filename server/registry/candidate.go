@@ -44,7 +44,7 @@ func (c *candidate) parse() error {
 		return err
 	}
 	c.isDescriptor, c.Text = c.Type == formatProtobuf && c.parsed.Text() != c.Text, c.parsed.Text()
-	if c.isDescriptor && c.request.isFromJavaScript() { // Its records do not have the descriptor's indexes.
+	if c.isFromJavaScript() { // Its records do not have the descriptor's indexes.
 		return c.setText(c.Text)
 	}
 	return nil

@@ -25,8 +25,9 @@ import (
 func (q *Request) isFromGo() bool   { return strings.HasPrefix(q.Client, "go/") }
 func (q *Request) isFromJava() bool { return strings.Contains(strings.ToLower(q.Client), "java/") }
 
-func (q *Request) isFromJavaScript() bool {
-	return strings.HasPrefix(q.Client, "javascript/") || strings.HasPrefix(q.Client, "axios/")
+// isFromJavaScript reports whether the parsed candidate comes from that serializer. Scripts use axios too, but send texts.
+func (c *candidate) isFromJavaScript() bool {
+	return c.isDescriptor && (strings.HasPrefix(c.request.Client, "javascript/") || strings.HasPrefix(c.request.Client, "axios/"))
 }
 
 // wanted returns the fingerprint of the version that suits the parsed candidate's client best.
@@ -79,7 +80,7 @@ func (c *candidate) keepForIndexes(v *version) (*version, error) {
 	switch {
 	case c.clarifies(v) && c.mayFollow(v):
 		return nil, c.adoptText(v)
-	case !c.request.isFromJavaScript():
+	case !c.isFromJavaScript():
 		return v, nil
 	case c.skipsSpacers(v) && c.mayFollow(v):
 		return nil, nil
@@ -100,7 +101,7 @@ func (c *candidate) clarifies(v *version) bool {
 func (c *candidate) skipsSpacers(v *version) bool {
 	its := v.fingerprint.Load()
 	return c.parsed != nil && its != nil && its.Declared != c.wanted().Declared && strings.Contains(v.Text, schemas.SpacerNote) &&
-		(c.request.isFromJava() || c.request.isFromJavaScript())
+		(c.request.isFromJava() || c.isFromJavaScript())
 }
 
 // mayFollow reports whether a version may get a successor that differs only in its indexes. Only the latest one may,
@@ -133,5 +134,5 @@ func (c *candidate) checkIndexes(v *version) error {
 		return nil
 	}
 	return errorf(codeNoSchema, "Schema not found in subject %.200q: version %d counts maps in the indexes of nested messages, and this serializer "+
-		"does not; let the serializer register its schema, or declare the nested messages before the maps", v.subject, v.number)
+		"does not; declare the nested messages before the maps, or let the serializer register its schema while that version is the latest", v.subject, v.number)
 }

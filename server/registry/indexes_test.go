@@ -1,12 +1,16 @@
 package registry
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/internal/schemas/evolution"
@@ -238,4 +242,28 @@ func TestWritersGetTheirIndexesInAnyOrder(t *testing.T) {
 		}
 		n.run(step{"GET /subjects/s/versions", "", versions})
 	}
+}
+
+// Many scripts and tools use axios, but only the serializer sends descriptors.
+func TestTextsFromJavaScriptAreLikeAnyOther(t *testing.T) {
+	const fromScript = " axios/1.7.3"
+	file, class := with(eventsFile, protobuf), with(eventsClass, protobuf)
+	newNode(t, &memoryLog{}).run(
+		step{"POST /subjects/s/versions" + fromPython, with(descriptorOf(t, eventsFile), protobuf), `"version":1,`},
+		step{"POST /subjects/s" + fromScript, file, `"version":1,`},
+		step{"POST /subjects/s/versions" + fromScript, file, `"version":1,`},
+		step{"POST /subjects/t/versions?normalize=true" + fromScript, class, `"version":1,`},
+		step{"POST /subjects/t/versions?normalize=true" + fromScript, class, `"version":1,`},
+	)
+}
+
+// protoc and buf write a set of descriptors, which also parses as the descriptor of an empty file with a long name.
+func TestSetOfDescriptorsIsNoSchema(t *testing.T) {
+	set, err := proto.Marshal(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{
+		{Name: new("e.proto"), MessageType: []*descriptorpb.DescriptorProto{{Name: new("E")}}},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	newNode(t, &memoryLog{}).run(step{"POST /subjects/s/versions", with(base64.StdEncoding.EncodeToString(set), protobuf), "FileDescriptorSet"})
 }

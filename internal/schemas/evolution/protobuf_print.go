@@ -36,6 +36,9 @@ func printDescriptor(sources []schemas.Source, serialized []byte) (string, error
 	if proto.Unmarshal(serialized, declared) != nil || len(serialized) == 0 || len(declared.ProtoReflect().GetUnknown()) > 0 {
 		return "", errNoDescriptor
 	}
+	if strings.HasPrefix(declared.GetName(), "\n") { // A set has a whole file in the place of the name, and this is that file's first tag.
+		return "", errors.New("it is a FileDescriptorSet, as protoc and buf write it; send the FileDescriptorProto of one file")
+	}
 	imports := []byte(`syntax = "proto3";`)
 	for _, path := range declared.GetDependency() {
 		imports = fmt.Appendf(imports, "import %q;", path)
