@@ -62,7 +62,7 @@ type Config struct {
 	// a repeat of any age. Such appends use HTTP, and take longer as their streams grow. Nodes of 0.7 ignore it.
 	WholeStreams bool
 	// CacheBytes bounds the events that Stream.Handle keeps for later commands. A negative value keeps none.
-	// Default: 32 MiB.
+	// They take twice that much memory, because commands get a copy. Default: 32 MiB.
 	CacheBytes int
 	// Readers is for a process with several clients of one cluster. A Reader that is waiting for new records gets the
 	// events of Stream.Append from the response, which saves a fetch. Clients with the same Readers do that for each
