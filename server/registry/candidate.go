@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/stela-db/stela/internal/schemas"
 )
@@ -104,11 +103,9 @@ func (c *candidate) hasReferencesOf(v *version) bool {
 // a registration from parsing every stored schema.
 func (c *candidate) alike() []*version {
 	wanted, words := c.parsed.Fingerprint().Sum, c.parsed.Words()
-	alike := slices.DeleteFunc(c.state.holders(), func(v *version) bool {
-		if known := v.fingerprint.Load(); known != nil && known.Sum != wanted || v.Type != c.Type || !c.hasReferencesOf(v) {
-			return true
-		}
-		return slices.ContainsFunc(words[:min(len(words), 20)], func(word string) bool { return !strings.Contains(v.Text, word) })
+	alike := slices.DeleteFunc(c.state.holders(words[:min(len(words), 20)]), func(v *version) bool {
+		known := v.fingerprint.Load()
+		return known != nil && known.Sum != wanted || v.Type != c.Type || !c.hasReferencesOf(v)
 	})
 	slices.SortFunc(alike, func(a, b *version) int { return cmp.Compare(a.id, b.id) })
 	return alike

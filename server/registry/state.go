@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stela-db/stela/internal/history"
@@ -29,11 +30,19 @@ type state struct {
 	spellings map[key][]string
 	skipped   int
 	bytes     int // of the records of all versions
+	// texts has the text that counts for each id, or is nil until a registration needs it. Each new schema is compared
+	// with all of them, and following the pointers in ids would take most of that time.
+	texts []idText
 
 	highestID int32
 	retired   map[int32]guid // the ids of permanently deleted schemas
 	history   history.ID     // the last one for which the ids have skipped ahead
 	issuer    string         // the ID of the topic whose registry has given out the highest id; empty for any other
+}
+
+type idText struct {
+	id   int32
+	text string
 }
 
 func newState(topic record.TopicID) *state {
@@ -128,7 +137,7 @@ func (s *state) drop(subject string, number int32) {
 	}
 }
 
-// reindex keeps guids true while the versions of an id change. If another registry has given the id
+// reindex keeps guids and texts true while the versions of an id change. If another registry has given the id
 // to several schemas, the last one counts, as it did there.
 func (s *state) reindex(id int32, change func()) {
 	before := last(s.ids[id])
@@ -139,9 +148,13 @@ func (s *state) reindex(id int32, change func()) {
 	}
 	if before != nil {
 		remove(s.guids, before.guid, id)
+		s.texts = nil
 	}
 	if after != nil {
 		add(s.guids, after.guid, id)
+		if s.texts != nil {
+			s.texts = append(s.texts, idText{id, after.Text})
+		}
 	}
 }
 
@@ -229,15 +242,28 @@ func (s *state) withGUID(g guid) []*version {
 	return versions
 }
 
-// holders returns the version that counts for each id, in no order.
-func (s *state) holders() []*version {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	versions := make([]*version, 0, len(s.ids))
-	for _, uses := range s.ids {
-		versions = append(versions, last(uses))
+// holders returns the version that counts for each id whose text contains all of some words, in no order.
+func (s *state) holders(words []string) (versions []*version) {
+	for _, t := range s.allTexts() {
+		if slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(t.text, word) }) {
+			continue
+		}
+		if v := last(s.uses(t.id)); v != nil {
+			versions = append(versions, v)
+		}
 	}
 	return versions
+}
+
+func (s *state) allTexts() []idText {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.texts == nil {
+		for id, uses := range s.ids {
+			s.texts = append(s.texts, idText{id, last(uses).Text})
+		}
+	}
+	return s.texts
 }
 
 // configured returns the subjects that have a config or a mode, even if they have no version.
