@@ -14,7 +14,7 @@ import (
 )
 
 // rowsBeforeBisection is how many rows of a stream a search steps through, since a step costs less than a seek.
-const rowsBeforeBisection = 3
+const rowsBeforeBisection = 16
 
 // A VersionQuery asks for the version of the event at an offset.
 type VersionQuery struct {
