@@ -133,3 +133,23 @@ func BenchmarkPageOfTimers(b *testing.B) {
 		}
 	}
 }
+
+func TestPageOfCallsInAState(t *testing.T) {
+	tx := state.NewScratch().Begin()
+	for _, key := range []string{"a1", "b1", "c1", "c2", "d1"} {
+		apply(tx, key[:1], outbox.Change{Op: outbox.Start, Effect: "x", Key: key})
+	}
+	for key, noted := range map[string]outbox.State{"b1": outbox.Failing, "c2": outbox.Failing, "d1": outbox.GivenUp} {
+		apply(tx, key[:1], (&outbox.Note{Effect: "x", Key: key, State: noted}).Change())
+	}
+	all := []string{"a1", "b1", "c1", "c2", "d1"}
+	for filter, want := range map[string][]string{"": all, pending: all, started: {"a1", "c1"}, "failing": {"b1", "c2", "d1"}, "given-up": {"d1"}} {
+		var got []string
+		for _, it := range (&query{Filter: Filter{State: filter, Limit: 9}, names: namesOf(Calls, "x"), now: epoch}).page([]Source{{Tx: tx}}).Items {
+			got = append(got, it.Key)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("the state %q selects %v, not %v", filter, got, want)
+		}
+	}
+}
