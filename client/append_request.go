@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/internal/history"
 )
 
@@ -61,10 +60,6 @@ func (r *appendRequest) encode(appends []*pendingAppend) {
 			if a.history != nil {
 				b[fields]++
 				b = kbin.AppendInt64(append(kbin.AppendUvarint(b, history.Tag), 8), int64(*a.history))
-			}
-			if a.reader != nil {
-				b[fields]++
-				b = kbin.AppendInt64(append(kbin.AppendUvarint(b, echo.Tag), 8), int64(a.reader.id))
 			}
 		}
 		b = append(b, 0)
@@ -162,9 +157,6 @@ func readAppendResult(b *kbin.Reader) (result appendResult) {
 		}
 		tag := b.Uvarint()
 		value := b.Span(int(b.Uvarint()))
-		if tag == echo.Tag && len(value) == 4 { // Tags come in ascending order.
-			result.echo, result.epoch = result.outcome == outcomeStored, int32(binary.BigEndian.Uint32(value))
-		}
 		if tag != tagExpected || len(value) != 9 {
 			continue
 		}

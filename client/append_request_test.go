@@ -7,8 +7,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/stela-db/stela/internal/echo"
 )
 
 // TestAppendRequest decodes a request with the generated code for Kafka's protocol.
@@ -65,8 +63,6 @@ func TestAppendResponse(t *testing.T) {
 		}
 		return p
 	}
-	echoed := position(0, 0)
-	echoed.Set(echo.Tag, []byte{0, 0, 0, 6})
 	encoded := kmsg.NewProduceResponse()
 	encoded.SetVersion(maxProduceVersion)
 	encoded.ThrottleMillis = 5
@@ -74,7 +70,7 @@ func TestAppendResponse(t *testing.T) {
 		{Topic: "a", Partitions: []kmsg.ProduceResponseTopicPartition{
 			partition(1, 0, position(9, 1)), partition(2, kerr.InvalidRecord.Code, position(4, 0)), partition(3, kerr.NotLeaderForPartition.Code, kmsg.Tags{}),
 		}},
-		{Topic: "b", Partitions: []kmsg.ProduceResponseTopicPartition{partition(0, 0, echoed)}},
+		{Topic: "b", Partitions: []kmsg.ProduceResponseTopicPartition{partition(0, 0, position(0, 0))}},
 	}
 	body := encoded.AppendTo(nil)
 	var got appendResponse
@@ -82,10 +78,10 @@ func TestAppendResponse(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []partitionResult{
-		{"a", 1, appendResult{outcomeStored, 9, 41, true, false, 0}},
-		{"a", 2, appendResult{outcomeConflict, 4, 42, false, false, 0}},
+		{"a", 1, appendResult{outcomeStored, 9, 41, true}},
+		{"a", 2, appendResult{outcomeConflict, 4, 42, false}},
 		{"a", 3, appendResult{outcome: outcomeNotStored}},
-		{"b", 0, appendResult{outcomeStored, 0, 40, false, true, 6}},
+		{"b", 0, appendResult{outcomeStored, 0, 40, false}},
 	}
 	if diff := cmp.Diff(want, got.results, cmp.AllowUnexported(partitionResult{}, appendResult{})); diff != "" || got.throttle != 5 {
 		t.Errorf("throttle %d: %s", got.throttle, diff)

@@ -13,7 +13,6 @@ import (
 
 const (
 	batchHeaderBytes = 61
-	batchEpochAt     = 12
 	batchCRCFrom     = 21 // the checksum covers everything from here on
 
 	// recordOverheadBytes is an estimate of the size of a record without its data.

@@ -64,10 +64,6 @@ type Config struct {
 	// CacheBytes bounds the events that Stream.Handle keeps for later commands. A negative value keeps none.
 	// They take twice that much memory, because commands get a copy. Default: 32 MiB.
 	CacheBytes int
-	// Readers is for a process with several clients of one cluster. A Reader that is waiting for new records gets the
-	// events of Stream.Append from the response, which saves a fetch. Clients with the same Readers do that for each
-	// other. Default: only for the client's own Readers.
-	Readers *Readers
 	// Security is how to connect to a cluster that is not open to everybody.
 	Security Security
 	// Dial opens Kafka and HTTP connections. Default: TCP with a timeout of 5 s.
@@ -199,7 +195,6 @@ func New(config Config) (*Client, error) {
 	if (len(config.Brokers) > 0 || len(config.HTTP) == 0) && !config.WholeStreams {
 		c.kafkaAppender = &kafkaAppender{client: c}
 	}
-	c.config.Readers = cmp.Or(config.Readers, &Readers{})
 	c.brokers = newBrokerCheck(config)
 	c.httpClient, c.scheme = config.HTTPClient()
 	return c, nil

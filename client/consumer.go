@@ -75,7 +75,7 @@ func (c *Consumer) Poll(ctx context.Context, limit int) ([]Record, error) {
 		return *unread, nil
 	}
 	c.kafka.AllowRebalance()
-	records, err := poll(ctx, ctx, c.kafka, limit)
+	records, err := poll(ctx, c.kafka, limit)
 	if err != nil && len(records) > 0 {
 		c.unread.Store(new(records))
 		return nil, err
@@ -122,8 +122,8 @@ func fetchBytes(configured int32) int32 {
 }
 
 // poll returns the records of one poll of k. Only ErrLostHistory can come together with records.
-func poll(ctx, waiting context.Context, k *kgo.Client, limit int) ([]Record, error) {
-	fetches, err := pollFetches(ctx, waiting, k, limit)
+func poll(ctx context.Context, k *kgo.Client, limit int) ([]Record, error) {
+	fetches, err := pollFetches(ctx, k, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -143,9 +143,8 @@ func findLoss(fetches kgo.Fetches) (lost error) {
 }
 
 // pollFetches polls k once. franz-go retries temporary errors and returns the others.
-// It waits for records until waiting ends, which it does with ctx at the latest, or not at all if that is nil.
-func pollFetches(ctx, waiting context.Context, k *kgo.Client, limit int) (kgo.Fetches, error) {
-	fetches := k.PollRecords(waiting, limit)
+func pollFetches(ctx context.Context, k *kgo.Client, limit int) (kgo.Fetches, error) {
+	fetches := k.PollRecords(ctx, limit)
 	if fetches.IsClientClosed() {
 		return nil, ErrClosed
 	}

@@ -74,7 +74,7 @@ func plainBatches(data []byte) (total int, next int64) {
 }
 
 // each visits the records of the span. They refer to the response's memory.
-func (f *fetched) each(headers *headerReader, visit func(*Record) error) error {
+func (f *fetched) each(newHeaders func(int) []Header, visit func(*Record) error) error {
 	var r Record
 	for _, k := range f.decoded {
 		if r = fromKafka(k); r.Offset < f.end {
@@ -84,6 +84,7 @@ func (f *fetched) each(headers *headerReader, visit func(*Record) error) error {
 		}
 	}
 	var batch kmsg.RecordBatch
+	headers := headerReader{newHeaders: newHeaders}
 	r.Topic, r.Partition = f.topic, f.partition
 	for data := f.plain; len(data) > 0; data = data[batchSize(data):] {
 		_ = batch.ReadFrom(data[:batchSize(data)]) // plainBatches has checked it

@@ -39,7 +39,7 @@ func FuzzFetched(f *testing.F) {
 			t.Fatalf("%d of %d bytes are plain: %v", len(part.plain), len(data), err)
 		}
 		var got, want []Record
-		err = part.each(&headerReader{}, func(r *Record) error { got = append(got, *r); return nil })
+		err = part.each(nil, func(r *Record) error { got = append(got, *r); return nil })
 		decoded, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, response, nil, nil)
 		if len(decoded.Records) < 3 {
 			return // Nodes reject such a batch; it must only not panic.

@@ -59,7 +59,7 @@ func (k *kafkaAppender) append(ctx context.Context, s *Stream, expected Expected
 	pending.key.Key = append(pending.key.Key[:0], s.key...)
 	at.Partition = int32(topic.partitioner.Partition(&pending.key, len(topic.leaders)))
 	pending.topic, pending.partition, pending.expected = s.topic, at.Partition, expected
-	pending.history, pending.reader = k.client.histories.accepted.Load(), k.client.config.Readers.find(s.topic, at.Partition)
+	pending.history = k.client.histories.accepted.Load()
 	result := k.appendOnNode(ctx, topic.leaders[at.Partition], pending)
 	if result.outcome.isFinal() {
 		k.pending.Put(pending)

@@ -44,7 +44,6 @@ type pendingAppend struct {
 	partition int32
 	expected  Expected
 	history   *history.ID // of expected; nil if it is not known
-	reader    *echoes     // of the partition; nil if there is none
 	batch     []byte
 	key       kgo.Record        // only with the stream's key, for the partitioner
 	result    chan appendResult // capacity 1
@@ -69,8 +68,6 @@ type appendResult struct {
 	version   int64
 	offset    int64
 	duplicate bool
-	echo      bool  // the leader leaves it to this client to give the append's reader the events
-	epoch     int32 // of the stored events; only with echo
 }
 
 // appendOnNode queues an append for a node's next request and waits for the result or the end of ctx.
@@ -148,9 +145,6 @@ func (b *nodeBatcher) sendLoop(appends []*pendingAppend) {
 		elapsed := time.Since(start)
 		shouldLinger := len(appends) > maxUnbatchedAppends && b.startLinger(results) // before callers get their results
 		for i, a := range appends {
-			if results[i].echo && a.reader != nil { // The reader needs it even if the caller has given up.
-				a.reader.add(a, results[i].offset, results[i].epoch)
-			}
 			a.result <- results[i]
 			if !results[i].outcome.isFinal() {
 				b.appender.invalidate(a.topic, !reached)

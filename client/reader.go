@@ -3,10 +3,9 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/stela-db/stela/internal/echo"
 )
 
 // ReaderConfig configures a Reader.
@@ -28,10 +27,8 @@ type ReaderConfig struct {
 // consumer group and commits nothing. Poll returns an error for an offset that the log does not have, or no longer has,
 // and never skips to another one.
 type Reader struct {
-	kafka   *kgo.Client
-	echoes  *echoes
-	readers *Readers // has echoes until Close
-	lost    error    // wraps ErrLostHistory, and ends the reader for good
+	kafka *kgo.Client
+	lost  atomic.Pointer[error] // wraps ErrLostHistory, and ends the reader for good
 }
 
 // Reader opens a reader. The caller closes it.
@@ -51,68 +48,36 @@ func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
 	if len(partitions) == 0 {
 		return nil, errors.New("a reader needs at least one topic")
 	}
-	e := &echoes{id: echo.NewReader(), positions: startPositions(config.From, partitions)}
-	options := []kgo.Opt{
-		isolation(config.ReadCommitted), kgo.ConsumePartitions(partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.FetchMaxBytes(fetchBytes(config.FetchBytes)), kgo.FetchMaxPartitionBytes(fetchBytes(config.FetchBytes)),
-		kgo.SoftwareNameAndVersion(echo.Software, e.id.Version()),
-	}
+	options := []kgo.Opt{isolation(config.ReadCommitted)}
 	if config.Markers {
 		options = append(options, kgo.KeepControlRecords())
 	}
-	k, err := c.kafka(options...)
+	return c.reader(partitions, config.FetchBytes, options...)
+}
+
+func (c *Client) reader(partitions map[string]map[int32]kgo.Offset, maxBytes int32, options ...kgo.Opt) (*Reader, error) {
+	k, err := c.kafka(append(options,
+		kgo.ConsumePartitions(partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.FetchMaxBytes(fetchBytes(maxBytes)), kgo.FetchMaxPartitionBytes(fetchBytes(maxBytes)),
+	)...)
 	if err != nil {
 		return nil, err
 	}
-	c.config.Readers.add(e)
-	return &Reader{kafka: k, echoes: e, readers: c.config.Readers}, nil
-}
-
-// startPositions leaves out the partitions whose first offset is relative to the log, which therefore get no echoes.
-func startPositions(from Offsets, partitions map[string]map[int32]kgo.Offset) map[readPartition]*readPosition {
-	positions := map[readPartition]*readPosition{}
-	for topic := range partitions {
-		for partition := range partitions[topic] {
-			if first := from.Offset(topic, partition); first >= 0 {
-				positions[readPartition{topic, partition}] = &readPosition{next: first}
-			}
-		}
-	}
-	return positions
+	return &Reader{kafka: k}, nil
 }
 
 // Poll waits for records and returns at most limit of them (0: no limit), in order per partition.
 func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
-	for r.lost == nil {
-		records, err := r.pollOnce(ctx, limit)
-		if errors.Is(err, ErrLostHistory) {
-			r.lost = err
-		} else if len(records) > 0 || err != nil {
-			return records, err
-		}
+	if lost := r.lost.Load(); lost != nil {
+		return nil, *lost
 	}
-	return nil, r.lost
-}
-
-// pollOnce returns nothing if all that has arrived was a repeat, or has to wait for an earlier record.
-func (r *Reader) pollOnce(ctx context.Context, limit int) ([]Record, error) {
-	waiting, interrupt := context.WithCancel(ctx)
-	defer interrupt()
-	if !r.echoes.await(interrupt) {
-		waiting = nil
-	}
-	records, err := poll(ctx, waiting, r.kafka, limit)
-	if err == nil {
-		records, err = r.echoes.withoutRepeats(records)
-	}
-	if err != nil {
+	records, err := poll(ctx, r.kafka, limit)
+	if errors.Is(err, ErrLostHistory) {
+		r.lost.Store(new(err))
 		return nil, err
 	}
-	return r.echoes.appendNext(records, limit), nil
+	return records, err
 }
 
 // Close closes the connections.
-func (r *Reader) Close() {
-	r.readers.remove(r.echoes)
-	r.kafka.Close()
-}
+func (r *Reader) Close() { r.kafka.Close() }

@@ -174,7 +174,7 @@ func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*sp
 // visit visits the records of one response.
 func (r *replay) visit(parts []fetched) error {
 	for i := range parts {
-		err := parts[i].each(&headerReader{newHeaders: r.request.NewHeaders}, func(record *Record) error {
+		err := parts[i].each(r.request.NewHeaders, func(record *Record) error {
 			if err := r.request.Visit(*record); err != nil {
 				return fmt.Errorf("replay %s partition %d offset %d: %w", record.Topic, record.Partition, record.Offset, err)
 			}

@@ -250,7 +250,7 @@ func Run(ctx context.Context, config Config) error {
 		return err
 	}
 	if len(config.Roles) > 1 {
-		ctx, config.Client.Readers = feed.Share(ctx), &client.Readers{}
+		ctx = feed.Share(ctx)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

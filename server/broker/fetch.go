@@ -76,7 +76,6 @@ func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, memoryOn
 // register joins the waiters of all partitions and shards of a request. It returns false when something has
 // changed since result was read.
 func (d *delayedFetch) register(request *FetchRequest, result *FetchResult) bool {
-	d.reader = request.Reader
 	var last *shard
 	for i := range request.Partitions {
 		p := request.Partitions[i].Partition.state
@@ -90,9 +89,7 @@ func (d *delayedFetch) register(request *FetchRequest, result *FetchResult) bool
 			(!result.Partitions[i].Loading || p.wakes == result.Partitions[i].wakes) &&
 			(!request.Committed || p.stableOffset() == result.Partitions[i].StableOffset)
 		if same {
-			if n := d.watchPartition(p); request.Partitions[i].Offset == p.highWatermark {
-				n.echoedTo = p.highWatermark
-			}
+			d.watchPartition(p)
 		}
 		p.mu.Unlock()
 		if !same {

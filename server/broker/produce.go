@@ -141,7 +141,6 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, openin
 		state: p.state, batch: batch.Batch, frame: batch.Frame, streams: batchStreams, commands: batch.commands, receiver: batch.Receiver,
 		bytes:  int64(max(held, frame.MinMemory)), // a small batch holds a frame, too
 		result: ProduceResult{LogAppendTime: -1}, replicas: required, ordinary: !p.topic.Options.EventStore, placement: batch.Placement,
-		reader: batch.Reader,
 	}
 	if p.topic.Options.LogAppendTime {
 		it.result.LogAppendTime = now.UnixMilli()

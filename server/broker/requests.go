@@ -3,7 +3,6 @@ package broker
 import (
 	"time"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
@@ -37,8 +36,6 @@ type ProduceBatch struct {
 	NoAcks bool
 	// Placement, unless nil, makes it a placed batch for a closed topic.
 	Placement *record.Placement
-	// Reader may get the batch from its producer instead of a fetch.
-	Reader echo.Reader
 
 	atomic   *streams.Atomic // set for an append to several streams
 	commands []byte          // are replicated with the batch, if it is accepted
@@ -71,8 +68,6 @@ type ProduceResult struct {
 	FirstVersion int64 // of its first record
 	Duplicate    bool  // its records were there already, from FirstVersion on
 	Shortened    bool  // some were there already, and only the others start at BaseOffset
-	Echo         bool  // the batch's Reader was not woken, so the producer should pass the batch on
-	LeaderEpoch  int32 // of the stored batch; only with Echo
 }
 
 // A FetchRequest asks for batches of several partitions.
@@ -88,7 +83,6 @@ type FetchRequest struct {
 	AwaitCold  bool        // wait for the first cold batch, whatever MaxWait says
 	Rack       string      // of the consumer; "": it reads only from leaders
 	Listener   string      // through which the consumer reaches the nodes
-	Reader     echo.Reader // by which appends may name the consumer
 
 	NoColdReadAhead bool // download only the blocks that the answer needs
 }

@@ -351,7 +351,6 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	}
 	if accepted {
 		p.sequencing.endOffset += record.Offset(it.batch.LastOffsetDelta()) + 1
-		it.offerEcho(sq.term)
 		if it.streams != nil {
 			sq.commands = sq.streams.AppendVersions(sq.commands, p.id, it.streams, sequence.Base, sq.number+1)
 		}

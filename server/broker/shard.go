@@ -4,7 +4,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
@@ -69,7 +68,6 @@ type sequencerItem struct {
 
 	placement *record.Placement // nil unless the batch keeps its offsets
 	replicas  int               // that must have it before it is answered; 0: a majority
-	reader    echo.Reader       // as in ProduceBatch
 
 	// of a marker, which ends a transaction
 	marker *producers.Boundary

@@ -467,7 +467,7 @@ func (m *shardStateMachine) publish() {
 		}
 		p.recent = append(p.recent, *run)
 		p.appended.Add(run)
-		p.waiters.onAppend(int64(run.Bytes), p.highWatermark)
+		p.waiters.onAppend(int64(run.Bytes))
 		p.mu.Unlock()
 	}
 	for i := range m.rewrites {

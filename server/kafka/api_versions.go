@@ -4,7 +4,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -18,7 +17,7 @@ import (
 // itself (KIP-511).
 //
 // Versions: 3 is flexible and has the name and version of the client's software, which are checked for
-// invalid characters. They may identify a reader; see package echo.
+// invalid characters.
 
 func apiVersions(r *request, in *kmsg.ApiVersionsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ApiVersionsResponse)
@@ -27,7 +26,6 @@ func apiVersions(r *request, in *kmsg.ApiVersionsRequest) kmsg.Response {
 		return out
 	}
 	r.connection.referral.identify(in.ClientSoftwareName)
-	r.connection.echoReader = echo.ReaderOf(in.ClientSoftwareName, in.ClientSoftwareVersion)
 	if r.connection.server.config.Supports == nil { // the broker's metadata decides
 		r.awaitMetadata()
 	}

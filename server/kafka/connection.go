@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/budget"
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/stack"
 	"github.com/stela-db/stela/server/access"
@@ -50,7 +49,6 @@ type connection struct {
 	redirects        broker.Redirects               // likewise
 	hasShareSessions bool                           // likewise: it has opened one
 	referral         referral                       // likewise
-	echoReader       echo.Reader                    // likewise
 	writing          atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
 	holdsMemory      atomic.Bool                    // the response holds some of Server.responseMemory
 	known            atomic.Bool                    // the client has said who it is

@@ -100,7 +100,6 @@ func fetch(r *request, in *requestReader) error {
 	}
 	memory := &fetchMemory{budget: r.connection.server.responseMemory, total: r.connection.server.limits.TotalResponseBytes, quota: r.quota}
 	f.brokerRequest.Memory, f.brokerRequest.Pacer, f.brokerRequest.Ahead = memory, &r.connection.fetchPacer, &r.connection.readAhead
-	f.brokerRequest.Reader = r.connection.echoReader
 	if f.brokerRequest.Rack != "" {
 		f.brokerRequest.Listener = r.connection.listener.Advertised.Name
 	}

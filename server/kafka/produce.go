@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
@@ -29,7 +28,7 @@ import (
 // INVALID_RECORD, the current version of the stream, and an int8 that is 1 when the records had been appended
 // before. It allows Go clients to append to streams without HTTP. The expected version is not stored.
 // With the tagged field history.Tag, the batch is rejected unless that is the cluster's present history.
-// With record.PlacementTag, it is a placed batch for a closed topic. Package echo describes echo.Tag.
+// With record.PlacementTag, it is a placed batch for a closed topic.
 //
 // Versions: 8 adds errors for single records; 9 is flexible; 10 adds the current leader to NOT_LEADER
 // (KIP-951); since 12 a partition need not be added to the producer's transaction before (KIP-890). ApiVersions also reports versions 0 to 2, which are not served (see apiTable).
@@ -283,7 +282,7 @@ func (p *produceDecoder) setConditions(slot *producedPartition, c *batchConditio
 	batch := &p.batches[len(p.batches)-1]
 	if c.expected.given {
 		slot.conditional = true
-		batch.Conditional, batch.Expected, batch.Reader = true, broker.Expected(c.expected.value), echo.Reader(c.reader.value)
+		batch.Conditional, batch.Expected = true, broker.Expected(c.expected.value)
 	}
 	if batch.Placement = c.placement; c.placement != nil {
 		return p.authorizePlacement(batch.Partition.Topic())
@@ -486,21 +485,7 @@ type taggedInt64 struct {
 type batchConditions struct {
 	expected  taggedInt64 // the version of the batch's stream
 	counted   taggedInt64 // the history in which that was counted
-	reader    taggedInt64 // that may get an echo
 	placement *record.Placement
-}
-
-// field returns the place of a tag whose value is an int64, or nil.
-func (c *batchConditions) field(tag uint32) *taggedInt64 {
-	switch tag {
-	case tagExpected:
-		return &c.expected
-	case history.Tag:
-		return &c.counted
-	case echo.Tag:
-		return &c.reader
-	}
-	return nil
 }
 
 // conditionTags is tags, but returns those that it knows.
@@ -524,14 +509,18 @@ func (p *produceDecoder) conditionTags() (c batchConditions, err error) {
 		if err != nil {
 			return c, err
 		}
-		switch field := c.field(tag); {
+		field := &c.expected
+		if tag == history.Tag {
+			field = &c.counted
+		}
+		switch {
 		case size > maxTagBytes:
 			return c, fmt.Errorf("tag of %d bytes, limit %d: %w", size, maxTagBytes, errMalformed)
 		case tag == record.PlacementTag:
 			if c.placement, err = p.placement(size); err != nil {
 				return c, err
 			}
-		case field == nil:
+		case tag != tagExpected && tag != history.Tag:
 			if err := p.source.skip(int(size)); err != nil {
 				return c, err
 			}

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/internal/echo"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 )
@@ -241,7 +240,7 @@ func (pr *produceResponse) appendPartition(out *responseWriter, r *request, topi
 }
 
 // appendVersion ends a partition with the tagged field that has the version of the first record or, after a
-// conflict, the current version of the stream. A request for an echo follows it.
+// conflict, the current version of the stream.
 func appendVersion(out *responseWriter, result *broker.ProduceResult) {
 	version := result.FirstVersion
 	if conflict, ok := errors.AsType[*broker.ConflictError](result.Err); ok {
@@ -251,7 +250,6 @@ func appendVersion(out *responseWriter, result *broker.ProduceResult) {
 		return
 	}
 	const size = 8 + 1
-	fields := len(out.bytes)
 	out.bytes = append(out.bytes, 1)
 	out.bytes = binary.AppendUvarint(out.bytes, tagExpected)
 	out.bytes = append(out.bytes, size)
@@ -260,11 +258,7 @@ func appendVersion(out *responseWriter, result *broker.ProduceResult) {
 	if result.Duplicate {
 		duplicate = 1
 	}
-	if out.bytes = append(out.bytes, duplicate); result.Echo {
-		out.bytes[fields]++
-		out.bytes = append(binary.AppendUvarint(out.bytes, echo.Tag), 4)
-		out.int32(result.LeaderEpoch)
-	}
+	out.bytes = append(out.bytes, duplicate)
 }
 
 var errCloseConnection = errors.New("batch with acks=0 rejected")
