@@ -25,7 +25,7 @@ var readmeRows = []string{
 	"reading a small topic beside a busy one, cold, records/s",
 }
 
-// TestFigures checks that the README's table is the one that the benchmark's results give.
+// TestFigures checks that the README's tables are those that the benchmark's results give.
 func TestFigures(t *testing.T) {
 	rows := slices.DeleteFunc(against(tableAfter(t, "bench/RESULTS.md", "## Summary"), "Kafka", "Kafka, sync"), func(row []string) bool {
 		return row[0] != "" && !slices.Contains(readmeRows, row[0])
@@ -33,14 +33,19 @@ func TestFigures(t *testing.T) {
 	if len(rows) != 1+len(readmeRows) {
 		t.Fatalf("of the rows %q, bench/RESULTS.md has only %q", readmeRows, rows[1:])
 	}
-	figures := markdown(rows)
+	checkFigures(t, "figures", markdown(rows))
+	checkFigures(t, "saga", markdown(against(tableAfter(t, "bench/saga/RESULTS.md", "## Summary"), "Restate")))
+}
 
-	const begin, end = "<!-- generated: figures -->\n", "<!-- end -->"
+// checkFigures compares the README's generated table of that name with figures, or with -update replaces it.
+func checkFigures(t *testing.T, name, figures string) {
+	t.Helper()
+	begin, end := "<!-- generated: "+name+" -->\n", "<!-- end -->"
 	before, rest, _ := strings.Cut(read(t, "README.md"), begin)
 	shown, after, found := strings.Cut(rest, end)
 	switch {
 	case !found:
-		t.Fatal("README.md has no place for the figures")
+		t.Fatalf("README.md has no place for the table %q", name)
 	case *update:
 		if err := os.WriteFile(filepath.Join(root, "README.md"), []byte(before+begin+figures+end+after), 0o644); err != nil {
 			t.Fatal(err)
