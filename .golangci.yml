@@ -1,4 +1,4 @@
-# golangci-lint 2.15, run by `make lint`. What may import what, and
+# golangci-lint 2.16, run by `make lint`. What may import what, and
 # wording, are tests/tidy's work; this is for what needs types.
 version: "2"
 run:

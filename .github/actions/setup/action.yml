@@ -6,7 +6,7 @@ runs:
     # With go-version-file, the action would install exactly go.mod's minimum, which lacks the security fixes.
     - uses: actions/setup-go@v6
       with:
-        go-version: '1.26'
+        go-version: '1.27'
         check-latest: true
         cache-dependency-path: '**/go.sum'
     - uses: actions/setup-node@v6
