@@ -49,7 +49,7 @@ func TestJava(t *testing.T) {
 	readme, err := os.ReadFile(javaClient + "README.md")
 	succeed(t, err)
 	compile := []string{
-		"-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-proc:none", "-d", "classes",
+		"-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-d", "classes",
 		"-cp", "lib/*:" + absolute(t, javaTarget) + "/lib/test/*",
 	}
 	for _, block := range regexp.MustCompile("(?s)```java\n(.*?public class (\\w+).*?)```").FindAllStringSubmatch(string(readme), -1) {

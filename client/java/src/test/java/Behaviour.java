@@ -1,3 +1,4 @@
+import java.lang.ref.Reference;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.URI;
@@ -66,6 +67,7 @@ final class Behaviour {
         checkForeignData();
         checkSilentNode();
         checkSilentSubscription();
+        checkIdleConnection();
         checkArguments();
     }
 
@@ -128,16 +130,14 @@ final class Behaviour {
 
     /** More threads than connections all get their turn. */
     private void checkBurst() throws Exception {
-        ExecutorService threads = Executors.newFixedThreadPool(16);
-        try (StelaClient narrow = StelaClient.builder().nodes(node).connections(2).build()) {
+        try (StelaClient narrow = StelaClient.builder().nodes(node).connections(2).build();
+                ExecutorService threads = Executors.newVirtualThreadPerTaskExecutor()) {
             EventStream<Integer> stream = narrow.topic("behaviour", Integer.class).stream("burst");
             Callable<Appended> append = () -> stream.append(Expected.ANY, Event.of("t", 1));
             for (Future<Appended> result : threads.invokeAll(Collections.nCopies(64, append))) {
                 result.get();
             }
             Checks.expect(64L, stream.read().count());
-        } finally {
-            threads.shutdown();
         }
     }
 
@@ -215,6 +215,24 @@ final class Behaviour {
             try (var connection = silent.accept()) {
                 connection.setSoTimeout(30_000);
                 Checks.expect(true, new String(connection.getInputStream().readAllBytes(), StandardCharsets.UTF_8).contains("text/event-stream"));
+            }
+        }
+    }
+
+    /** Closing the client closes a connection that it has kept for the next call. */
+    private void checkIdleConnection() throws Exception {
+        try (var server = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+            StelaClient idle = StelaClient.builder().nodes("127.0.0.1:" + server.getLocalPort()).build();
+            var read = new FutureTask<>(() -> idle.topic("t", Integer.class).stream("a").read().count());
+            Thread.startVirtualThread(read);
+            try (var connection = server.accept()) {
+                connection.setSoTimeout(10_000); // The JDK itself closes an idle connection after 30 seconds.
+                Checks.expect((int) 'G', connection.getInputStream().read());
+                connection.getOutputStream().write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]".getBytes(StandardCharsets.UTF_8));
+                Checks.expect(0L, read.get());
+                idle.close();
+                connection.getInputStream().readAllBytes();
+                Reference.reachabilityFence(idle);
             }
         }
     }

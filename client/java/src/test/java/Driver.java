@@ -91,7 +91,7 @@ final class Driver {
                 }
             }
             case "increment" -> client.topic(topic.name(), Long.class).stream(stream.key()).handle(step.get("id").asText(),
-                history -> List.of(Event.of("t", history.isEmpty() ? 1 : history.get(history.size() - 1).data() + 1)));
+                history -> List.of(Event.of("t", history.isEmpty() ? 1 : history.getLast().data() + 1)));
             case "audit" -> audit(topic, count);
             default -> throw new IllegalArgumentException("unknown step " + step);
         };

@@ -213,13 +213,6 @@ final class Connection {
     void close() {
         closed.countDown();
         subscriptions.forEach(Subscription::close);
-        // Before Java 21, only the garbage collector can close an HTTP client. Its threads do not keep the program alive.
-        if (http instanceof AutoCloseable closeable) {
-            try {
-                closeable.close();
-            } catch (Exception e) {
-                LOG.log(System.Logger.Level.WARNING, "cannot close the connections", e);
-            }
-        }
+        http.close();
     }
 }

@@ -137,10 +137,10 @@ public final class EventStream<T> {
                 return new Outcome(new Appended(history.get(i).version(), true), null);
             }
         }
-        if (!history.isEmpty() && history.get(0).version() > 0 && !allowsTruncated) {
+        if (!history.isEmpty() && history.getFirst().version() > 0 && !allowsTruncated) {
             throw new RejectedException(410, "stream-truncated", "stream " + key + " is truncated: use allowTruncated() to decide on the rest");
         }
-        long version = history.isEmpty() ? -1 : history.get(history.size() - 1).version();
+        long version = history.isEmpty() ? -1 : history.getLast().version();
         List<Event> events = new ArrayList<>();
         for (Event event : Objects.requireNonNull(decide.apply(history), "decide has returned null: return List.of() for no events")) {
             Arguments.check(event.id() == null, "decide must return events without ids");

@@ -57,7 +57,7 @@ final class Histories {
         List<WireEvent> events = new ArrayList<>(known == null ? List.of() : known.events());
         String origin = known == null ? null : known.origin();
         long size = known == null ? path.length() : known.bytes();
-        QueryString query = new QueryString().add("from", known == null ? null : Long.toString(events.get(events.size() - 1).version() + 1));
+        QueryString query = new QueryString().add("from", known == null ? null : Long.toString(events.getLast().version() + 1));
         for (Iterator<Reply> pages = connection.pages(path, query).iterator(); pages.hasNext();) {
             Reply page = pages.next();
             String tag = page.header("ETag");

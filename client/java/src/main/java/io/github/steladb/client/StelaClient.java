@@ -42,7 +42,10 @@ public final class StelaClient implements AutoCloseable {
         return new Topic<>(this, new Codec<>(mapper, mapper.constructType(data)), name);
     }
 
-    /** Ends the subscriptions, and the retries of running calls. Later calls throw an {@link IllegalStateException}. */
+    /**
+     * Ends the subscriptions and the retries of running calls, waits for the attempts in flight, and closes the connections.
+     * Later calls throw an {@link IllegalStateException}.
+     */
     @Override
     public void close() {
         connection.close();
