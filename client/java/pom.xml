@@ -10,6 +10,7 @@
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- Jackson 3 renames properties such as getURL, even with the defaults of Jackson 2, so stored events would lose their values. -->
     <jackson.version>2.23.1</jackson.version>
   </properties>
 

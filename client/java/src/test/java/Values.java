@@ -6,8 +6,10 @@ import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
 import java.time.LocalDateTime;
+import java.time.Month;
 import java.time.OffsetDateTime;
 import java.time.Period;
+import java.time.Year;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
 import java.util.ArrayList;
@@ -16,6 +18,7 @@ import java.util.Collection;
 import java.util.Collections;
 import java.util.Date;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
@@ -88,6 +91,20 @@ final class Values {
         private int hidden;
     }
 
+    record Issue(Year year, Month month, Locale locale, Link link) {}
+
+    static class Link {
+        private String address = "a";
+
+        public String getURL() {
+            return address;
+        }
+
+        public void setURL(String value) {
+            address = value;
+        }
+    }
+
     private final StelaClient client;
     private int streams;
 
@@ -101,6 +118,7 @@ final class Values {
         checkTimes();
         checkContainers();
         checkClasses();
+        checkStoredForm();
         checkTexts();
     }
 
@@ -177,6 +195,14 @@ final class Values {
         Checks.expect(1, roundTrip(new TypeReference<Bean>() {}, Event.of("t", bean)).data().shown);
         bean.hidden = 2;
         refused(new TypeReference<Bean>() {}, bean);
+    }
+
+    /** Events outlive releases, so an upgrade of Jackson must not change how they are spelled. */
+    private void checkStoredForm() {
+        Issue issue = new Issue(Year.of(2026), Month.MARCH, Locale.GERMANY, new Link());
+        byte[] stored = roundTrip(new TypeReference<Issue>() {}, Event.of(issue)).data(byte[].class);
+        Checks.expect("""
+            {"year":"2026","month":"MARCH","locale":"de_DE","link":{"url":"a"}}""", new String(stored, StandardCharsets.UTF_8));
     }
 
     private void checkTexts() {
