@@ -225,8 +225,8 @@ client/java/target/checked: $(wildcard client/java/*.xml client/java/src/main/ja
 lint-clients: client/typescript/node_modules client/python/.venv/installed client/java/target/checked ## lint and type-check the clients for TypeScript, Python and Java
 	cd client/typescript && npx eslint . && npx tsc --strict
 	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
-	client/python/.venv/bin/ruff check $(PYTHON_TESTS)
-	MYPYPATH=tests/serializers client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
+	client/python/.venv/bin/ruff check --target-version py315 $(PYTHON_TESTS)
+	MYPYPATH=tests/serializers client/python/.venv/bin/mypy --strict --python-version 3.15 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript, Python and Java on three processes; FULL=1 for the long runs

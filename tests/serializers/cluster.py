@@ -12,13 +12,11 @@ import urllib.request
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 STELA = str(Path(__file__).resolve().parents[2] / "bin/stela")
 PASSWORD = "correct-horse"
 NODES = 3
-
-Result = TypeVar("Result")
 
 
 def free_ports(count: int) -> int:
@@ -34,7 +32,7 @@ def free_ports(count: int) -> int:
     raise RuntimeError("there are no free ports")
 
 
-def eventually(call: Callable[[], Result]) -> Result:
+def eventually[Result](call: Callable[[], Result]) -> Result:
     deadline = time.monotonic() + 90
     while True:
         try:

@@ -15,7 +15,7 @@ from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
 from ._handlers import InTasks
 from ._jobs import Headers, Key, Message, send
-from ._nodes import Nodes, Operation, T
+from ._nodes import Nodes, Operation
 from ._queue import Queue
 from ._subscription import Subscription
 from ._values import Duration
@@ -39,7 +39,7 @@ class AsyncClient(Nodes):
             self._loops[here] = AsyncConnections(self)
         return self._loops[here]
 
-    def topic(self, name: str) -> "AsyncTopic":
+    def topic(self, name: str) -> AsyncTopic:
         return AsyncTopic(self, name)
 
     async def close(self) -> None:
@@ -47,17 +47,17 @@ class AsyncClient(Nodes):
         if connections := self._loops.get((os.getpid(), running_loop())):
             await connections.close()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         self._closed = False
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _run(self, operation: Operation[T]) -> T:
+    async def _run[T](self, operation: Operation[T]) -> T:
         return await self._connections().run(operation)
 
-    async def _follow(self, subscription: Subscription) -> AsyncGenerator[Batch, None]:
+    async def _follow(self, subscription: Subscription) -> AsyncGenerator[Batch]:
         while not self._closed:
             connections = self._connections()
             response = await connections.run(subscription.connect())
@@ -78,7 +78,7 @@ class AsyncTopic:
     def __init__(self, client: AsyncClient, name: str) -> None:
         self.name, self._client, self._path = name, client, "/topics/" + operations.segment(name)
 
-    def stream(self, key: str) -> "AsyncStream":
+    def stream(self, key: str) -> AsyncStream:
         return AsyncStream(self._client, self._path, key)
 
     async def create(
@@ -91,16 +91,12 @@ class AsyncTopic:
     ) -> Committed:
         return await self._client._run(operations.commit(self._client, self._path, events, expected, condition))
 
-    async def read(
-        self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None
-    ) -> AsyncGenerator[Batch, None]:
+    async def read(self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None) -> AsyncGenerator[Batch]:
         pages = operations.Pages(self._client, self._path + "/events", operations.topic_query(query, prefix, after))
         while pages.query:
             yield await self._client._run(pages.next())
 
-    def subscribe(
-        self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None
-    ) -> AsyncGenerator[Batch, None]:
+    def subscribe(self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None) -> AsyncGenerator[Batch]:
         return self._client._follow(Subscription(self._client, self._path, operations.topic_query(query, prefix, after)))
 
     async def send(
@@ -156,13 +152,13 @@ class AsyncStream:
 
     async def read(
         self, start: int | None = None, *, types: Sequence[str] = (), backward: bool = False
-    ) -> AsyncGenerator[StoredEvent, None]:
+    ) -> AsyncGenerator[StoredEvent]:
         pages = operations.Pages(self._client, self._path, operations.stream_query(start, types, backward), self.key)
         while pages.query:
             for event in (await self._client._run(pages.next())).events:
                 yield event
 
-    async def subscribe(self, start: int | None = None, *, types: Sequence[str] = ()) -> AsyncGenerator[StoredEvent, None]:
+    async def subscribe(self, start: int | None = None, *, types: Sequence[str] = ()) -> AsyncGenerator[StoredEvent]:
         subscription = Subscription(self._client, self._topic, operations.stream_query(start, types), self.key)
         async with aclosing(self._client._follow(subscription)) as batches:
             async for batch in batches:

@@ -8,14 +8,13 @@ import asyncio
 import encodings.idna  # noqa: F401
 import math
 import ssl
-import sys
 import threading
 import time
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import suppress
 from socket import SHUT_RDWR, socket
-from typing import Any, Generic, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 import anyio
@@ -25,23 +24,21 @@ import httpcore  # noqa: F401
 import httpx
 
 from ._errors import ClosedError
-from ._nodes import Nodes, Operation, T
-
-Connection = TypeVar("Connection", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
+from ._nodes import Nodes, Operation
 
 MAX_IDLE = 5.0
 BUSY = "all connections are waiting for this node"
 BROKEN = (httpx.TransportError, ssl.SSLError)  # With asyncio, httpx lets some errors of TLS through.
 
 
-class Line(Generic[T]):
+class Line[T]:
     """The commands that have conflicted on a stream. `moved` is when one of them has last read the stream."""
 
     def __init__(self, turn: T) -> None:
         self.turn, self.moved = turn, -math.inf
 
 
-class Pool(Generic[Connection]):
+class Pool[Connection: (httpx.HTTPTransport, httpx.AsyncHTTPTransport)]:
     """Keeps track of connections, without doing any I/O. A connection that is not idle belongs to one request."""
 
     def __init__(self, nodes: Nodes, create: Callable[..., Connection]) -> None:
@@ -107,7 +104,7 @@ class Connections:
         self._sockets: dict[httpx.HTTPTransport, socket] = {}
         self._slots = [threading.Semaphore(limit) for _ in nodes._urls]
 
-    def run(self, operation: Operation[T]) -> T:
+    def run[T](self, operation: Operation[T]) -> T:
         result: httpx.Response | Exception | None = None
         while True:
             try:
@@ -172,7 +169,7 @@ class AsyncConnections:
         with suppress(StopIteration):
             self._closer.asend(None).send(None)
 
-    async def run(self, operation: Operation[T]) -> T:
+    async def run[T](self, operation: Operation[T]) -> T:
         result: httpx.Response | Exception | None = None
         while True:
             try:
@@ -208,7 +205,7 @@ class AsyncConnections:
         request.extensions["trace"] = trace
         connection = self.pool.take(node := request.extensions["node"])
         try:
-            response = await _begin(connection, request)
+            response = await connection.handle_async_request(request)
             response.request, response.extensions["connection"] = request, connection
             if request.extensions["live"] and response.is_success:
                 return response
@@ -231,28 +228,7 @@ class AsyncConnections:
             await self._closer.aclose()
 
 
-async def _begin(connection: httpx.AsyncHTTPTransport, request: httpx.Request) -> httpx.Response:
-    if sys.version_info >= (3, 11):
-        return await connection.handle_async_request(request)
-    # In Python 3.10, anyio loses a cancellation that arrives just as a socket connects. A task group repeats it.
-    results: list[httpx.Response | Exception] = []
-
-    async def call() -> None:
-        try:
-            results.append(await connection.handle_async_request(request))
-        except Exception as error:
-            results.append(error)
-
-    async with anyio.create_task_group() as group:
-        group.start_soon(call)
-    if not results:
-        raise asyncio.CancelledError
-    if isinstance(results[0], Exception):
-        raise results[0]
-    return results[0]
-
-
-async def _close_finally(pool: Pool[httpx.AsyncHTTPTransport]) -> AsyncGenerator[None, None]:
+async def _close_finally(pool: Pool[httpx.AsyncHTTPTransport]) -> AsyncGenerator[None]:
     try:
         yield
     finally:
@@ -271,7 +247,7 @@ async def acquire(semaphore: anyio.Semaphore, timeout: float) -> bool:
     with suppress(anyio.WouldBlock):
         semaphore.acquire_nowait()
         return True
-    with anyio.move_on_after(timeout):  # Before Python 3.12, asyncio.wait_for can lose a result.
+    with anyio.move_on_after(timeout):
         await semaphore.acquire()
         return True
     return False

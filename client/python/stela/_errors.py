@@ -62,7 +62,7 @@ def rejection(response: httpx.Response, request: httpx.Request) -> RejectedError
     text = response.text.replace(login, "(hidden)") if len(login) >= 8 else response.text
     try:
         problem = dict(json.loads(text))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         problem = {"title": " ".join(text.split())[:200]}
     is_conflict = problem.get("type") in (PROBLEM + "version-conflict", PROBLEM + "condition-failed")
     return (ConflictError if is_conflict else RejectedError)(response.status_code, problem)

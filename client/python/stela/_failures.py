@@ -10,9 +10,9 @@ MAX_LINKS = 8
 
 
 def members(error: BaseException) -> list[BaseException]:
-    """Returns the errors in a task group's error, or else the error itself. Python 3.10 has no common class for groups."""
-    if type(error).__name__.endswith("ExceptionGroup") or hasattr(error, "subgroup"):
-        return [member for inner in getattr(error, "exceptions", ()) for member in members(inner)] or [error]
+    """Returns the errors in a task group's error, or else the error itself."""
+    if isinstance(error, BaseExceptionGroup):
+        return [member for inner in error.exceptions for member in members(inner)]
     return [error]
 
 

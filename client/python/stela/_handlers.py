@@ -230,7 +230,7 @@ class InTasks(Handlers):
                     await asyncio.sleep(POLL)
                 result = result.get()
             failure = self._outcome(job, result)
-        except (SystemExit, KeyboardInterrupt, GeneratorExit):
+        except SystemExit, KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as error:  # A task group's error need not be an Exception.
             failure = self._failure(job, error)

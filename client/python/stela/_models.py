@@ -24,9 +24,9 @@ def dump(model: Any) -> Any:
 
 def _is_masked(original: object, dumped: object) -> bool:
     if isinstance(original, dict) and isinstance(dumped, dict):
-        return any(map(_is_masked, original.values(), dumped.values()))
+        return any(map(_is_masked, original.values(), dumped.values(), strict=False))
     if isinstance(original, Iterable) and isinstance(dumped, list):
-        return any(map(_is_masked, original, dumped))
+        return any(map(_is_masked, original, dumped, strict=False))
     return hasattr(original, "get_secret_value") and dumped == MASK
 
 

@@ -12,7 +12,7 @@ import ssl
 import time
 from base64 import b64encode
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 import httpx
 
@@ -21,8 +21,7 @@ from ._errors import ClosedError, ConflictError, OutcomeUnknownError, RejectedEr
 from ._events import names
 from ._values import Duration, Encoder, seconds, to_json
 
-T = TypeVar("T")
-Operation = Generator[httpx.Request | float, Any, T]
+type Operation[T] = Generator[httpx.Request | float, Any, T]
 
 EVENT_STREAM = "text/event-stream"
 MAX_SILENCE = 15.0  # A node sends a heartbeat every three seconds.

@@ -11,7 +11,7 @@ from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
 from ._handlers import InThreads
 from ._jobs import Headers, Key, Message, send
-from ._nodes import Nodes, Operation, T
+from ._nodes import Nodes, Operation
 from ._queue import Queue
 from ._subscription import Subscription
 from ._values import Duration
@@ -31,7 +31,7 @@ class Client(Nodes):
             pid, Connections(self, self._connection_limit)
         )
 
-    def topic(self, name: str) -> "Topic":
+    def topic(self, name: str) -> Topic:
         return Topic(self, name)
 
     def close(self) -> None:
@@ -40,17 +40,17 @@ class Client(Nodes):
         if connections := self._processes.pop(os.getpid(), None):
             connections.close()
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         self._closed = False
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, operation: Operation[T]) -> T:
+    def _run[T](self, operation: Operation[T]) -> T:
         return self._connections().run(operation)
 
-    def _follow(self, subscription: Subscription) -> Generator[Batch, None, None]:
+    def _follow(self, subscription: Subscription) -> Generator[Batch]:
         while not self._closed:
             pid, connections = os.getpid(), self._connections()
             response = connections.run(subscription.connect())
@@ -72,7 +72,7 @@ class Topic:
     def __init__(self, client: Client, name: str) -> None:
         self.name, self._client, self._path = name, client, "/topics/" + operations.segment(name)
 
-    def stream(self, key: str) -> "Stream":
+    def stream(self, key: str) -> Stream:
         return Stream(self._client, self._path, key)
 
     def create(
@@ -87,15 +87,13 @@ class Topic:
         """Stores all events or none, each in the stream of its key. The topic must have one partition."""
         return self._client._run(operations.commit(self._client, self._path, events, expected, condition))
 
-    def read(self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None) -> Generator[Batch, None, None]:
+    def read(self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None) -> Generator[Batch]:
         """Yields the stored events of all streams in at least one batch. The last cursor suits a Condition."""
         pages = operations.Pages(self._client, self._path + "/events", operations.topic_query(query, prefix, after))
         while pages.query:
             yield self._client._run(pages.next())
 
-    def subscribe(
-        self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None
-    ) -> Generator[Batch, None, None]:
+    def subscribe(self, query: Sequence[Match] = (), *, prefix: str = "", after: str | None = None) -> Generator[Batch]:
         """Yields stored events and then new ones, each once. `after` is a cursor, or "end"."""
         return self._client._follow(Subscription(self._client, self._path, operations.topic_query(query, prefix, after)))
 
@@ -167,15 +165,13 @@ class Stream:
         """Stores all events, or raises ConflictError if the stream is at another version."""
         return self._client._run(operations.append(self._client, self._path, expected, events))
 
-    def read(
-        self, start: int | None = None, *, types: Sequence[str] = (), backward: bool = False
-    ) -> Generator[StoredEvent, None, None]:
+    def read(self, start: int | None = None, *, types: Sequence[str] = (), backward: bool = False) -> Generator[StoredEvent]:
         """Yields the events from a version on, including all that were acknowledged before the call."""
         pages = operations.Pages(self._client, self._path, operations.stream_query(start, types, backward), self.key)
         while pages.query:
             yield from self._client._run(pages.next()).events
 
-    def subscribe(self, start: int | None = None, *, types: Sequence[str] = ()) -> Generator[StoredEvent, None, None]:
+    def subscribe(self, start: int | None = None, *, types: Sequence[str] = ()) -> Generator[StoredEvent]:
         """Yields stored events and then new ones, each once."""
         for batch in self._client._follow(
             Subscription(self._client, self._topic, operations.stream_query(start, types), self.key)

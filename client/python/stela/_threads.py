@@ -7,8 +7,6 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import Any
 
-from ._values import T
-
 
 def check_real_threads() -> None:
     """Among green threads, the whole program would see the worker's event loop, and a busy handler would stop the renewals."""
@@ -41,7 +39,7 @@ class Threads:
         self._starts_daemons = threading.current_thread().daemon
         self._calls: SimpleQueue[tuple[Callable[[], object], Future[Any]] | None] = SimpleQueue()
 
-    def submit(self, call: Callable[[], T]) -> Future[T]:
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         """Makes a call that cannot be cancelled."""
         if self._count < self._limit and not self._idle.acquire(blocking=False):
             try:

@@ -7,12 +7,11 @@ from dataclasses import fields, is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from . import _models
 
-T = TypeVar("T")
 Duration = float | timedelta
 Encoder = Callable[[Any], object]
 
@@ -79,7 +78,7 @@ def _checked(record: object, members: object, encoder: Encoder | None) -> object
     return members
 
 
-def listed(name: str, values: Iterable[T], kind: type[T]) -> list[T]:
+def listed[T](name: str, values: Iterable[T], kind: type[T]) -> list[T]:
     """Reads any iterable exactly once."""
     if isinstance(values, Iterable) and not isinstance(values, (str, Mapping)):
         items = list(values)

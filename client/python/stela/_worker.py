@@ -20,7 +20,7 @@ from ._errors import ClosedError, RejectedError, StelaError, UnavailableError
 from ._failures import causes, describe, is_from_submit, members
 from ._handlers import Handlers, Interrupted, Job, Outcome
 from ._jobs import Reject, is_early
-from ._nodes import Nodes, Operation, T, logger
+from ._nodes import Nodes, Operation, logger
 from ._outcomes import Outcomes
 from ._queue import Queue
 from ._threads import Threads, check_real_threads
@@ -87,7 +87,7 @@ class Worker:
     def _stopped(self) -> bool:
         return self._is_told_to_stop() or self._nodes._closed or bool(self._handlers.fatal) or self._handlers.are_gone()
 
-    async def _run(self, operation: Operation[T]) -> T:
+    async def _run[T](self, operation: Operation[T]) -> T:
         return await asyncio.wrap_future(
             self._requests.submit(lambda: self._context.copy().run(self._connections.run, operation))
         )

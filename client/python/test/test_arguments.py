@@ -3,7 +3,7 @@
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from enum import Enum
 from typing import Any
@@ -14,7 +14,7 @@ from support import Case, Proxy, both, done
 
 from stela import Condition, Event, Match
 
-ID, NOON = UUID(int=7), datetime(2020, 1, 2, 12, tzinfo=timezone.utc)
+ID, NOON = UUID(int=7), datetime(2020, 1, 2, 12, tzinfo=UTC)
 
 
 class Line(BaseModel):
@@ -33,7 +33,7 @@ class Order:
     lines: list[Line]
 
 
-class Type(str, Enum):
+class Type(str, Enum):  # noqa: UP042 (unlike a StrEnum, its str() is not its value)
     PAID = "paid"
 
 

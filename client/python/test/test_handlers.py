@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import sys
 import threading
 import time
 from concurrent.futures import BrokenExecutor, Future, ProcessPoolExecutor, ThreadPoolExecutor
@@ -17,9 +16,6 @@ import anyio
 from support import LOCK, LONG_LOCK, PATIENCE, Case, Clock, api, both, done, eventually
 
 from stela import AsyncClient, Message, Reject
-
-if sys.version_info < (3, 11):
-    from exceptiongroup import BaseExceptionGroup
 
 ONE_ATTEMPT = {"share.delivery.count.limit": "1"}
 

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, tzinfo
 from decimal import Decimal
 from functools import cached_property
 from pathlib import Path
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 from uuid import UUID
 
 import pydantic
@@ -16,8 +16,6 @@ from support import Case, Proxy, both, done
 
 from stela import Event
 
-T = TypeVar("T")
-Data = TypeVar("Data", bound=BaseModel)
 NOON = datetime(2020, 1, 2, 12, 0, 0, 5)
 
 
@@ -37,11 +35,11 @@ class Discount(BaseModel):
     cents: int = Field(0, serialization_alias="discountCents")
 
 
-class Box(BaseModel, Generic[T]):
+class Box[T](BaseModel):
     item: T
 
 
-class Envelope(BaseModel, Generic[Data]):
+class Envelope[Data: BaseModel](BaseModel):
     data: Data
 
 
