@@ -2,8 +2,10 @@
 
 import marshal
 import re
+import sys
 from collections import UserList
 from collections.abc import Iterator
+from copy import deepcopy
 from typing import Any, NamedTuple, cast
 
 from ._events import StoredEvent
@@ -73,7 +75,7 @@ class LazyEvents(UserList[StoredEvent]):
     """
 
     def __new__(cls, rows: Any, decoded: object = None) -> Any:
-        """Returns a plain list to code that copies a list by calling its type, as dataclasses.asdict does."""
+        """Returns a plain list to code that copies a list by calling its type, as dataclasses.astuple does."""
         return list(rows) if decoded is None else super().__new__(cls)
 
     def __init__(self, rows: list[bytes], decoded: dict[int, StoredEvent]) -> None:
@@ -101,6 +103,13 @@ class LazyEvents(UserList[StoredEvent]):
 
     def __copy__(self) -> Any:
         return list(self)
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Any:
+        """Lets dataclasses.asdict convert the events. It has no hook, and passes all but real lists to deepcopy."""
+        caller = sys._getframe(1).f_back
+        if caller and (caller.f_globals.get("__name__"), caller.f_code.co_name) == ("dataclasses", "_asdict_inner"):
+            return caller.f_globals["_asdict_inner"](self.data, caller.f_locals["dict_factory"])
+        return deepcopy(self.data, memo)
 
     def __len__(self) -> int:
         return len(self._positions if self._all is None else self._all)

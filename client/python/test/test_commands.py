@@ -3,7 +3,7 @@
 import copy
 import pickle
 from collections.abc import Callable
-from dataclasses import asdict, make_dataclass
+from dataclasses import asdict, astuple, make_dataclass
 from typing import Any
 from unittest.mock import patch
 
@@ -102,7 +102,10 @@ class Commands(Case):
         events, history = [StoredEvent("t", 1, version=0, offset=0)], History("origin")
         history.extend(events)
         state = make_dataclass("State", ["events"])
-        self.assertEqual(asdict(state(history.view("c", {}).events)), asdict(state(events)))
+        lazy, plain = state(history.view("c", {}).events), state(events)
+        self.assertEqual(asdict(lazy), asdict(plain))
+        self.assertEqual(asdict(lazy, dict_factory=list), asdict(plain, dict_factory=list))
+        self.assertEqual(astuple(lazy), astuple(plain))
 
     def test_commands_that_have_read_the_same_events_add_them_once(self) -> None:
         events = [StoredEvent("t", id=id, version=n, offset=n) for n, id in enumerate(["a/1/0", "a/1/1", "a/x", "b\n/0"])]
