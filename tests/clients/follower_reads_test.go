@@ -41,7 +41,7 @@ func TestFollowerReads(t *testing.T) {
 	programs := rackConsumers(t)
 	// These two never leave a dead follower by themselves.
 	delete(programs, "kafkajs")
-	delete(programs, "kafka-python 3.0.11")
+	delete(programs, "kafka-python 3.0.13")
 	for client := range programs {
 		covers(t, client, "reading from a follower while it or the leader is killed")
 	}

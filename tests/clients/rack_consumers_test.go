@@ -23,7 +23,7 @@ func rackConsumers(t *testing.T) map[string][]string {
 	lines := map[string][]string{
 		"aiokafka":                     {filepath.Join(installed(t, "aiokafka"), "bin", "python3"), "aiokafka/rack.py"},
 		"confluent-kafka (librdkafka)": {librdkafka(t), "librdkafka/rack.py"},
-		"kafka-python 3.0.11":          {kafkaPython(t, "3.0.11"), "kafka-python/rack.py"},
+		"kafka-python 3.0.13":          {kafkaPython(t, "3.0.13"), "kafka-python/rack.py"},
 		"kafkajs":                      {"node", filepath.Join(kafkajs(t), "rack.mjs")},
 		// Without -E, kcat exits once it has lost a connection to each broker.
 		"kcat": {"sh", "-c", `exec "$0" -CuqE -b $BROKERS -t $TOPIC -X client.rack=$RACK -X auto.offset.reset=earliest -f 'record %o %s\n'`, kcat(t)},

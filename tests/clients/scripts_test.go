@@ -89,7 +89,7 @@ func TestKcat(t *testing.T) {
 
 func TestKafkaPython(t *testing.T) {
 	// Before 3.0.11 it omits the replica id of ListOffsets; 2.0 uses the oldest versions that are supported.
-	for _, version := range []string{"3.0.11", "2.0.6"} {
+	for _, version := range []string{"3.0.13", "2.0.6"} {
 		t.Run(version, func(t *testing.T) {
 			covers(t, "kafka-python "+version, basics)
 			python := kafkaPython(t, version)
@@ -103,7 +103,7 @@ func TestKafkaPython(t *testing.T) {
 
 // TestKafkaPythonWithAPIVersion runs kafka-python/pinned.py.
 func TestKafkaPythonWithAPIVersion(t *testing.T) {
-	t.Log(command(t, []string{"BROKERS=" + brokers, "TOPIC=" + unique("pinned")}, "", kafkaPython(t, "3.0.11"), "kafka-python/pinned.py"))
+	t.Log(command(t, []string{"BROKERS=" + brokers, "TOPIC=" + unique("pinned")}, "", kafkaPython(t, "3.0.13"), "kafka-python/pinned.py"))
 }
 
 func TestJava(t *testing.T) {

@@ -181,7 +181,7 @@ func useLibrdkafka(t *testing.T, c *securedCluster, topic string) {
 }
 
 func useKafkaPython(t *testing.T, c *securedCluster, topic string) {
-	python := kafkaPython(t, "3.0.11")
+	python := kafkaPython(t, "3.0.13")
 	command(t, c.environment(topic), "", python, "kafka-python/secured.py")
 }
 
