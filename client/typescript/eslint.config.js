@@ -1,4 +1,5 @@
 import js from '@eslint/js';
+// typescript-eslint cannot use TypeScript 7, so package.json installs version 6 as "typescript". "@typescript/native" provides tsc.
 import typescript from 'typescript-eslint';
 
 // The tests and hosts are CommonJS, as in a project with Jest's defaults.

@@ -16,27 +16,27 @@ interface Content {
 export function exchange(url: string, method: string, { headers, body, dispatcher, signal }: Content): Promise<Response> {
   return new Promise((resolve, reject) => {
     const { origin, pathname, search } = new URL(url);
-    const [chunks, fields] = [[] as Buffer[], new Map<string, string>()];
+    const chunks: Buffer[] = [];
     let status = 0;
-    let cancel: ((reason: Error) => void) | undefined;
+    let fields: Dispatcher.ResponseData['headers'] = {};
+    let started: Dispatcher.DispatchController | undefined;
     signal.addEventListener('abort', () => {
       reject(signal.reason);
-      cancel?.(signal.reason);
+      started?.abort(signal.reason);
     });
     // Some firewalls reject a request without a user agent, so it has that of fetch.
-    dispatcher.dispatch({ origin, path: pathname + search, method: method as Dispatcher.HttpMethod, headers: { 'user-agent': 'undici', ...headers }, body }, {
+    dispatcher.dispatch({ origin, path: pathname + search, method, headers: { 'user-agent': 'undici', ...headers }, body }, {
       // A request that was given up while it waited for a connection must not be sent.
-      onConnect: (abort) => (signal.aborted ? abort(signal.reason) : (cancel = abort)),
-      onHeaders(code, raw) {
+      onRequestStart: (controller) => (signal.aborted ? controller.abort(signal.reason) : (started = controller)),
+      onResponseStart(_, code, received) {
         status = code;
-        for (let i = 0; i < raw.length; i += 2) fields.set(String(raw[i]).toLowerCase(), String(raw[i + 1]));
-        return true;
+        fields = received;
       },
-      onData: (chunk) => chunks.push(chunk) > 0,
-      onComplete: () => resolve({
-        status, ok: status < 300, body: null, headers: { get: (name) => fields.get(name) ?? null }, text: async () => Buffer.concat(chunks).toString(),
+      onResponseData: (_, chunk) => chunks.push(chunk),
+      onResponseEnd: () => resolve({
+        status, ok: status < 300, body: null, headers: { get: (name) => fields[name]?.toString() ?? null }, text: async () => Buffer.concat(chunks).toString(),
       }),
-      onError: reject,
+      onResponseError: (_, error) => reject(error),
     });
   });
 }

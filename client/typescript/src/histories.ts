@@ -38,9 +38,10 @@ export class Histories {
    */
   async inTurn<Result>(path: string, command: (report: (decision: unknown) => void) => Promise<Result>): Promise<Result> {
     const line = this.#lines.get(path) ?? { last: Promise.resolve(), moved: performance.now() };
-    let [isFirst, endTurn] = [false, () => {}];
+    const { promise: turn, resolve: endTurn } = Promise.withResolvers<void>();
+    let isFirst = false;
     const previous = line.last.then(() => (isFirst = true));
-    const turn = (line.last = new Promise<void>((resolve) => (endTurn = resolve)));
+    line.last = turn;
     this.#lines.set(path, line);
     try {
       const patience = () => line.moved + this.connection.timeout - performance.now();

@@ -1,17 +1,9 @@
-// Node.js 20 cannot read or write a bigint as a JSON number, so such numbers pass through JSON as marked strings.
-
-import { randomUUID } from 'node:crypto';
-import { isBoxedPrimitive, isNativeError, isRegExp, isUint8Array } from 'node:util/types';
-
-const mark = randomUUID();
-const marked = new RegExp(`"${mark}([\\d.e+-]+)"`, 'g');
-const stringOrNumber = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+import { isBoxedPrimitive, isRegExp, isUint8Array } from 'node:util/types';
 
 /** Like JSON.parse, but an integer that a number cannot hold becomes a bigint. */
 export function parse<Value>(text: string): Value {
-  if (!/(?:^|[\s:,[])-?\d{16}/.test(text)) return JSON.parse(text);
-  const safe = text.replace(stringOrNumber, (token) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${mark}${token}"` : token));
-  return JSON.parse(safe, (_, value) => (typeof value === 'string' && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value));
+  if (!/(?:^|[\s:,[])-?\d{16}/.test(text)) return JSON.parse(text); // A reviver is slow.
+  return JSON.parse(text, (_, value, { source = '' }) => (!Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value));
 }
 
 /** Names a value whose content JSON would lose. The converted value is the result of its toJSON, if it has one. */
@@ -23,7 +15,7 @@ function lossOf(original: unknown, converted: unknown): string | undefined {
   if (Array.isArray(converted)) return converted.map((item) => typeof item).find((type) => type === 'function' || type === 'symbol');
   if (Symbol.toStringTag in converted) return String(converted[Symbol.toStringTag]);
   if (isBoxedPrimitive(converted)) return lossOf(undefined, converted.valueOf());
-  if (isNativeError(converted) || isRegExp(converted)) return converted.constructor.name;
+  if (Error.isError(converted) || isRegExp(converted)) return converted.constructor.name;
   if (Object.keys(converted).length > 0) return undefined;
   const members = Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(converted) ?? {}));
   return Symbol.iterator in converted || members.some(([name, member]) => member.get && name !== '__proto__') ? 'object without public fields' : undefined;
@@ -34,9 +26,9 @@ export function stringify(document: unknown): string {
   const text: string | undefined = JSON.stringify(document, function (name, value: unknown) {
     const loss = lossOf(this[name], value);
     if (loss) throw new TypeError(`JSON cannot hold the ${loss}${name && ` in "${name}"`}: convert it first`);
-    if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return mark + value.toExponential(); // It must read back as a number.
-    return typeof value === 'bigint' ? mark + value : value;
+    if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return JSON.rawJSON(value.toExponential()); // It must read back as a number.
+    return typeof value === 'bigint' ? JSON.rawJSON(String(value)) : value;
   });
   if (text === undefined) throw new TypeError(`JSON cannot hold a value of type ${typeof document}: pass data, or null`);
-  return text.replace(marked, '$1');
+  return text;
 }

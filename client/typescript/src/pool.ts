@@ -13,7 +13,8 @@ export class Pool {
 
   constructor(size: number, tls: ClientOptions['tls']) {
     this.#free = size;
-    this.#agent = new Agent({ connect: tls, connections: Number.isFinite(size) ? size : null });
+    // A proxy may offer HTTP/2, but the pool relies on one request per connection.
+    this.#agent = new Agent({ connect: tls, allowH2: false, connections: Number.isFinite(size) ? size : null });
   }
 
   /** Runs an attempt when its turn has come. It waits here and not in the agent, where its time limit would be running. */
@@ -38,10 +39,10 @@ export class Pool {
   /** Returns a dispatcher that calls onSend just before it writes a request to an established connection. */
   dispatcher(onSend: () => void): Dispatcher {
     return this.#agent.compose((dispatch) => (options, handler) => {
-      const onConnect = handler.onConnect?.bind(handler);
-      handler.onConnect = (abort) => {
+      const onRequestStart = handler.onRequestStart?.bind(handler);
+      handler.onRequestStart = (controller, context) => {
         onSend();
-        onConnect?.(abort);
+        onRequestStart?.(controller, context);
       };
       return dispatch(options, handler);
     });
