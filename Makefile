@@ -301,7 +301,7 @@ schemas: $(WEB)/node_modules ## test the schema registry of three secured nodes 
 	@tests/clients/install serializers
 	cd tests/serializers/go && export CGO_ENABLED=1 && $(GO) mod tidy -diff && $(GO) build -o '$(CURDIR)/bin/serializers' . && $(LINT) run $(CONFIG) --allow-serial-runners
 	$(WEB)/node_modules/.bin/tsc --project tests/serializers/javascript
-	javac -Xlint:all,-path -Werror -proc:none -d bin/flink -cp "$(CLIENTS)/flink/lib/*" tests/serializers/java/Flink.java
+	javac -Xlint:all,-path -Werror -d bin/flink -cp "$(CLIENTS)/flink/lib/*" tests/serializers/java/Flink.java
 	"$(CLIENTS)/serializers/bin/python3" -B tests/serializers/check.py
 
 .PHONY: avro

@@ -85,6 +85,6 @@ func javaClient(t *testing.T, version, program string) string {
 func compileJava(t *testing.T, libraries, program string) string {
 	t.Helper()
 	classes := t.TempDir()
-	command(t, nil, "", "javac", "-proc:none", "-nowarn", "-cp", libraries, "-d", classes, "java/"+program+".java")
+	command(t, nil, "", "javac", "-nowarn", "-cp", libraries, "-d", classes, "java/"+program+".java")
 	return classes + string(os.PathListSeparator) + libraries
 }

@@ -21,7 +21,7 @@ import (
 )
 
 // mirrorMaker is the release of MirrorMaker 2 that is tested.
-const mirrorMaker = "4.3.2"
+const mirrorMaker = "4.4.0"
 
 // A site is one of the two clusters of a migration.
 type site struct {

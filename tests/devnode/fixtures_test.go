@@ -75,7 +75,7 @@ func TestPytestFixture(t *testing.T) {
 // junit returns a script that compiles a fixture and runs a class of tests.
 func junit(fixture, class string) string {
 	return `cd "$DIR"; export CLASSPATH=".:$TOOLS/fixtures-java/lib/*"
-		javac -proc:none -Xlint:all,-classfile,-path -Werror RoundTrip.java ` + fixture + ".java " + class + `.java
+		javac -Xlint:all,-classfile,-path -Werror RoundTrip.java ` + fixture + ".java " + class + `.java
 		java -XX:TieredStopAtLevel=1 -Duser.home="$DIR" org.junit.platform.console.ConsoleLauncher execute --select-class ` + class
 }
 

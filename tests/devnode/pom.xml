@@ -10,12 +10,12 @@
     <dependency>
       <groupId>org.junit.platform</groupId>
       <artifactId>junit-platform-console-standalone</artifactId>
-      <version>6.0.1</version>
+      <version>6.1.3</version>
     </dependency>
     <dependency>
       <groupId>org.testcontainers</groupId>
       <artifactId>testcontainers</artifactId>
-      <version>2.0.2</version>
+      <version>2.0.5</version>
     </dependency>
     <dependency>
       <groupId>org.apache.kafka</groupId>

@@ -12,10 +12,16 @@
       <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
+    <!-- Kafka's own version of the API would not find this logger. -->
+    <dependency>
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>

@@ -1,4 +1,3 @@
-import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
@@ -32,7 +31,7 @@ public class Flink {
         Schema order = parser.parse(Files.readString(Path.of("order.avsc")));
         PrintStream out = new PrintStream(System.out, true, StandardCharsets.UTF_8);
         if (arguments[0].equals("write")) {
-            GenericRecord zoe = new GenericRecordBuilder(customer).set("name", "Zo\u00eb").build();
+            GenericRecord zoe = new GenericRecordBuilder(customer).set("name", "Zoë").build();
             byte[] value = ConfluentRegistryAvroSerializationSchema.forGeneric("java-avro-value", order, URL, CONFIG)
                 .serialize(new GenericRecordBuilder(order).set("id", 7).set("customer", zoe).build());
             out.println("java-avro," + Base64.getEncoder().encodeToString(value) + ",");
@@ -40,7 +39,7 @@ public class Flink {
             return;
         }
         ConfluentRegistryAvroDeserializationSchema<GenericRecord> format = ConfluentRegistryAvroDeserializationSchema.forGeneric(order, URL, CONFIG);
-        for (String line : new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8)).lines().toList()) {
+        for (String line : new InputStreamReader(System.in, StandardCharsets.UTF_8).readAllLines()) {
             String[] fields = line.split(",");
             GenericRecord read = format.deserialize(Base64.getDecoder().decode(fields[1]));
             out.println(fields[0] + "," + read.get("id") + "," + ((GenericRecord) read.get("customer")).get("name"));
