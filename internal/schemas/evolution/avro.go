@@ -139,9 +139,11 @@ func (n *avroNormalizer) normalizeObject(node map[string]any, namespace string) 
 	case content != "":
 		return n.define(node, content, namespace)
 	case !slices.Contains(avroPrimitives, kind):
+		n.hidesFlaw = true
 		if kind == "" {
-			n.hidesFlaw = true
 			n.note(`the "type" in a type's object must be a string; write the inner type without the object`)
+		} else {
+			n.note("it uses the type %.200q in an object; write only its name", kind)
 		}
 		return n.normalize(node["type"], namespace)
 	}

@@ -113,6 +113,7 @@ func TestInvalidAvro(t *testing.T) {
 		enum(`["a b"]`):                         `is named "a b"`,
 		order(`"string","default":null`):        "Order.a: the default is not",
 		order(`{"type":["null","int"]}`):        "without the object",
+		order(`{"type":"Order"}`):               "write only its name",
 		`["int","int"]`:                         "",
 		`[["int"]]`:                             "",
 		record("A", "null"):                     "",
