@@ -162,7 +162,7 @@ func (p *Pipes) dial(ctx context.Context, from, address string) (net.Conn, error
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to %s: %w", address, os.ErrDeadlineExceeded)
+			return nil, dialError(address, os.ErrDeadlineExceeded)
 		}
 	}
 	link := p.link(from, to)
@@ -170,14 +170,14 @@ func (p *Pipes) dial(ctx context.Context, from, address string) (net.Conn, error
 		select {
 		case <-time.After(link.RoundTrip):
 		case <-ctx.Done():
-			return nil, fmt.Errorf("connect to %s: %w", address, os.ErrDeadlineExceeded)
+			return nil, dialError(address, os.ErrDeadlineExceeded)
 		}
 	}
 	p.mu.Lock()
 	l := p.listeners[address]
 	if l == nil {
 		p.mu.Unlock()
-		return nil, fmt.Errorf("connect to %s: %w", address, syscall.ECONNREFUSED)
+		return nil, dialError(address, syscall.ECONNREFUSED)
 	}
 	p.nextPort++
 	local := pipeAddress{from, p.nextPort}
@@ -190,10 +190,15 @@ func (p *Pipes) dial(ctx context.Context, from, address string) (net.Conn, error
 	case l.accepted <- far:
 		return near, nil
 	case <-l.done:
-		return nil, fmt.Errorf("connect to %s: %w", address, syscall.ECONNREFUSED)
+		return nil, dialError(address, syscall.ECONNREFUSED)
 	case <-ctx.Done():
-		return nil, fmt.Errorf("connect to %s: %w", address, os.ErrDeadlineExceeded)
+		return nil, dialError(address, os.ErrDeadlineExceeded)
 	}
+}
+
+// dialError has the type of a real network's error, by which franz-go tells an outage from a wrong configuration.
+func dialError(address string, cause error) error {
+	return fmt.Errorf("connect to %s: %w", address, &net.OpError{Op: "dial", Net: "pipe", Err: cause})
 }
 
 type pipeAddress struct {
