@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
@@ -225,13 +226,14 @@ func jksPassword(password string) (latin1 []byte) {
 
 func (s *store) readJKS(data []byte) error {
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	// The password protects only the checksum at the end. Without one, Java skips that, too.
-	switch err := jks.Load(bytes.NewReader(data), jksPassword(s.password)); {
-	case err == nil:
-	case !strings.Contains(err.Error(), "invalid digest"):
+	if s.password == "" {
+		data = withoutJKSPassword(data)
+	}
+	if err := jks.Load(bytes.NewReader(data), jksPassword(s.password)); err != nil {
+		if s.password != "" && strings.Contains(err.Error(), "invalid digest") {
+			return errStorePassword
+		}
 		return err
-	case s.password != "":
-		return errStorePassword
 	}
 	for _, alias := range jks.Aliases() {
 		var chain []keystore.Certificate
@@ -259,6 +261,15 @@ func (s *store) readJKS(data []byte) error {
 		}
 	}
 	return nil
+}
+
+// withoutJKSPassword gives a store the checksum of an empty password. The password protects only that checksum, and
+// Java skips it if the configuration has none.
+func withoutJKSPassword(data []byte) []byte {
+	const salt = "Mighty Aphrodite" // The format prescribes it.
+	entries := data[:max(0, len(data)-sha1.Size)]
+	sum := sha1.Sum(slices.Concat([]byte(salt), entries))
+	return slices.Concat(entries, sum[:])
 }
 
 // pemBlock does not need the line breaks that encoding/pem does, since a property loses them.
