@@ -30,7 +30,7 @@ func jsonFields(t reflect.Type) (fields []string) {
 	var walk func(t reflect.Type, path string, parents []reflect.Type)
 	walk = func(t reflect.Type, path string, parents []reflect.Type) {
 		if hasOwnJSON(t) || slices.Contains(parents, t) {
-			fields = append(fields, path+" "+t.Name())
+			fields = append(fields, path+" "+storedName(t))
 			return
 		}
 		switch parents = append(parents, t); t.Kind() {
@@ -58,6 +58,14 @@ func jsonFields(t reflect.Type) (fields []string) {
 	}
 	walk(t, "", nil)
 	return fields
+}
+
+// storedName returns a type's name in shapes. Stored shapes know json.RawMessage by that name, which is now an alias.
+func storedName(t reflect.Type) string {
+	if t == reflect.TypeFor[json.RawMessage]() {
+		return "RawMessage"
+	}
+	return strings.ReplaceAll(t.Name(), "encoding/json/jsontext.Value", "encoding/json.RawMessage")
 }
 
 // hasOwnJSON reports whether a type's methods encode it.
