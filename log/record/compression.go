@@ -104,7 +104,7 @@ func lz4Level(level int) lz4.CompressionLevel {
 }
 
 func (c *Codecs) zstd(dst, src []byte, level int) ([]byte, error) {
-	speed := zstd.EncoderLevelFromZstd(level)
+	speed := min(zstd.EncoderLevelFromZstd(level), zstd.SpeedBestCompression) // The level above it is too slow for a node.
 	pool := &c.zstdWriters[speed]
 	writer, ok := pool.Get().(*zstd.Encoder)
 	if !ok {
