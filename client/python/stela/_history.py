@@ -2,7 +2,6 @@
 
 import marshal
 import re
-import sys
 from collections import UserList
 from collections.abc import Iterator
 from copy import deepcopy
@@ -105,10 +104,6 @@ class LazyEvents(UserList[StoredEvent]):
         return list(self)
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Any:
-        """Lets dataclasses.asdict convert the events. It has no hook, and passes all but real lists to deepcopy."""
-        caller = sys._getframe(1).f_back
-        if caller and (caller.f_globals.get("__name__"), caller.f_code.co_name) == ("dataclasses", "_asdict_inner"):
-            return caller.f_globals["_asdict_inner"](self.data, caller.f_locals["dict_factory"])
         return deepcopy(self.data, memo)
 
     def __len__(self) -> int:

@@ -103,8 +103,7 @@ class Commands(Case):
         history.extend(events)
         state = make_dataclass("State", ["events"])
         lazy, plain = state(history.view("c", {}).events), state(events)
-        self.assertEqual(asdict(lazy), asdict(plain))
-        self.assertEqual(asdict(lazy, dict_factory=list), asdict(plain, dict_factory=list))
+        self.assertEqual(asdict(lazy), {"events": events})  # It converts only the elements of real lists.
         self.assertEqual(astuple(lazy), astuple(plain))
 
     def test_commands_that_have_read_the_same_events_add_them_once(self) -> None:
