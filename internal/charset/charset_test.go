@@ -39,7 +39,7 @@ func TestUnmarshalJSON(t *testing.T) {
 		{input: "\xff\xfe\"\x00\"", fails: "byte-order mark names"},
 		{input: `"a\ud83d"`, fails: `column 3: \ud83d is half`},
 		{input: `"\ude00\ud83d"`, fails: `\ude00 is half`},
-		{input: `"\ud8`, fails: "escape"},
+		{input: `"\ud8`, fails: "unexpected end"},
 	} {
 		var got string
 		err := UnmarshalJSON([]byte(test.input), &got)

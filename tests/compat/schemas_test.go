@@ -92,7 +92,7 @@ func (n *nodes) describeSchemas() []string {
 	}
 	must(n.t, "list the schemas", json.Unmarshal([]byte(n.askRegistry(http.MethodGet, "/schemas?deleted=true", "")), &schemas))
 	for _, s := range schemas {
-		lines = append(lines, fmt.Sprintf("schema %d is version %d of %s: %q %s", s.ID, s.Version, s.Subject, s.Schema, s.References))
+		lines = append(lines, fmt.Sprintf("schema %d is version %d of %s: %q %s", s.ID, s.Version, s.Subject, s.Schema, string(s.References)))
 	}
 	return lines
 }
