@@ -12,7 +12,8 @@ import (
 // oldestInWorkflows maps the text before a version in .github to the lowest version that works there.
 var oldestInWorkflows = map[string]int{
 	"runs-on: ubuntu-": 24, // GitHub retires 22.04, which also lacks the package kcat.
-	"java-version: ":   17, // Kafka 4 needs it.
+	"java-version: ":   25, // The clients need these.
+	"node-version: ":   26,
 
 	// Earlier versions of the actions need Node.js 20, which GitHub's runners have dropped.
 	"actions/checkout@v":           5,

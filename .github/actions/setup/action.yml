@@ -1,5 +1,5 @@
 name: Set up
-description: Installs Go, Node.js, Java, micromamba and the programs that the checks need.
+description: Installs Go, Node.js, Python, Java, Maven, micromamba and the programs that the checks need.
 runs:
   using: composite
   steps:
@@ -11,12 +11,17 @@ runs:
         cache-dependency-path: '**/go.sum'
     - uses: actions/setup-node@v6
       with:
-        node-version: 20
-    # Kafka 4 needs at least Java 17, and the older Kafkas of the link's tests are tested with it.
+        node-version: 26
+    - uses: actions/setup-python@v6
+      with:
+        python-version: '3.15'
     - uses: actions/setup-java@v5
       with:
         distribution: temurin
-        java-version: 17
+        java-version: 25
+    - uses: stCarolas/setup-maven@v5
+      with:
+        maven-version: 3.10.3
     - uses: mamba-org/setup-micromamba@v3
     # Ubuntu restricts user namespaces, which Chromium's sandbox and the tests of full disks and start pages need.
     - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
