@@ -8,7 +8,7 @@ import (
 
 func TestMeasureDisk(t *testing.T) {
 	for name, figure := range map[string]string{"catch-up": FigureDiskWrite, "one-in-flight": FigureMajorityP99} {
-		r := &run{bench: &bench{Settings: Settings{Quick: true, Data: t.TempDir()}}, config: workloadNamed(name), diskLimits: Figures{}}
+		r := &run{bench: &bench{Quick: true, Data: t.TempDir()}, config: workloadNamed(name), diskLimits: Figures{}}
 		err := r.measureDisk(t.Context())
 		if got := r.diskLimits; err != nil || got[figure] <= 0 || got[FigureMajorityP99] > got[FigureSyncP99] {
 			t.Errorf("%s: %v, %v", name, got, err)

@@ -114,7 +114,7 @@ func (l *conditionLoad) run(ctx context.Context, m *meter, way string, count int
 
 // append stores one event. It returns the position that the writer's next condition starts after.
 func (l *conditionLoad) append(ctx context.Context, way, id string, stream int, after client.Cursor) (client.Cursor, error) {
-	event := client.TopicEvent{Key: streamKey(stream), Event: client.Event{ID: id, Type: eventType, Source: eventSource, Data: l.data}}
+	event := client.TopicEvent{Key: streamKey(stream), ID: id, Type: eventType, Source: eventSource, Data: l.data}
 	tag := sharedTag(stream)
 	if err := event.SetTags(tag, uniqueTag(id)); err != nil {
 		return "", err

@@ -18,7 +18,7 @@ var (
 
 // enroll keeps two rules that no single stream could guard.
 func enroll(ctx context.Context, c *client.Client, student, course string) error {
-	event := client.TopicEvent{Key: course, Event: client.Event{ID: rand.Text(), Type: "enrolled", Source: "/school", Subject: student}}
+	event := client.TopicEvent{Key: course, ID: rand.Text(), Type: "enrolled", Source: "/school", Subject: student}
 	if err := event.SetTags("course:"+course, "student:"+student); err != nil {
 		return err
 	}

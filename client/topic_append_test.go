@@ -26,7 +26,7 @@ func TestSetTags(t *testing.T) {
 }
 
 func TestTopicAppendPassesOverOldAndFailingNodes(t *testing.T) {
-	ctx, request := t.Context(), client.TopicAppend{Events: []client.TopicEvent{{Key: "a", Event: client.Event{ID: "1", Type: "x", Source: "/s"}}}}
+	ctx, request := t.Context(), client.TopicAppend{Events: []client.TopicEvent{{Key: "a", ID: "1", Type: "x", Source: "/s"}}}
 	old := []*fakeServer{
 		newFakeServer(t, httpResponse(http.StatusNotFound, `{"type":"urn:stela:problem:no-route"}`)),
 		newFakeServer(t, httpResponse(http.StatusMethodNotAllowed, "")),

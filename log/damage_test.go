@@ -325,7 +325,7 @@ func TestReadFindsDamage(t *testing.T) {
 		}
 		b := append([]byte(nil), original...)
 		b[at+int64(offset)] ^= 1
-		h := &reader{File: segment.File{Source: strings.NewReader(string(b)), Path: "x", Number: 1, Seed: segment.ChecksumSeed([16]byte{})}}
+		h := &reader{Source: strings.NewReader(string(b)), Path: "x", Number: 1, Seed: segment.ChecksumSeed([16]byte{})}
 		if _, f, err := s.readRun(h, 1, info.Position, run.Position, run.Bytes); !errors.Is(err, record.ErrCorrupt) {
 			t.Errorf("byte %d of the record: %v", offset, err)
 			if f != nil {
@@ -333,7 +333,7 @@ func TestReadFindsDamage(t *testing.T) {
 			}
 		}
 	}
-	h := &reader{File: segment.File{Source: strings.NewReader(string(original)), Path: "x", Number: 1, Seed: segment.ChecksumSeed([16]byte{})}}
+	h := &reader{Source: strings.NewReader(string(original)), Path: "x", Number: 1, Seed: segment.ChecksumSeed([16]byte{})}
 	b, f, err := s.readRun(h, 1, info.Position, run.Position, run.Bytes)
 	if err != nil || string(b) != string(body[run.Position:][:run.Bytes]) {
 		t.Fatal(err)

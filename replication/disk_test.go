@@ -390,7 +390,7 @@ func FuzzCalls(f *testing.F) {
 	member := transport.Peer{Node: 1, Incarnation: [16]byte{1}}
 	f.Add((&clusterInfo{cluster: [16]byte{2}, dataShards: 3, members: []transport.Peer{member}, peers: []int32{1, 2}}).bytes())
 	f.Add((&installRequest{shard: 1, term: 2, index: 3}).bytes())
-	f.Add((&identityFile{Identity: Identity{Node: 1}, members: []transport.Peer{member}}).bytes())
+	f.Add((&identityFile{Node: 1, members: []transport.Peer{member}}).bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if g, err := parseClusterInfo(b); err == nil && !bytes.Equal(g.bytes(), b) {
 			t.Error("a formation is written otherwise than it was read")

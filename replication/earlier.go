@@ -36,7 +36,7 @@ func SetAsideEarlier(fs log.FS, dir string, logger *slog.Logger, foreign *log.Fo
 	if !slices.Contains(earlier, foreign.Found) {
 		return foreign
 	}
-	name := backupName(&identityFile{Identity: Identity{Incarnation: foreign.Found}})
+	name := backupName(&identityFile{Incarnation: foreign.Found})
 	if err := moveInto(fs, fs.PathJoin(dir, "log"), name); err != nil {
 		return fmt.Errorf("move the log of a previous incarnation to backup: %w", err)
 	}

@@ -128,7 +128,7 @@ func newIdentity(fs log.FS, dir string, node int32) (*identityFile, error) {
 	if err := fs.RemoveAll(fs.PathJoin(dir, registryName)); err != nil { // It may be that of another cluster.
 		return nil, err
 	}
-	f := &identityFile{Identity: Identity{Node: node}}
+	f := &identityFile{Node: node}
 	if _, err := rand.Read(f.Incarnation[:]); err != nil {
 		return nil, fmt.Errorf("generate an incarnation: %w", err)
 	}
@@ -171,12 +171,12 @@ func parseIdentity(b []byte) (*identityFile, error) {
 	if crc, got := binary.LittleEndian.Uint32(b[len(body):]), record.Castagnoli(0, body); crc != got {
 		return nil, fmt.Errorf("identity crc %08x, computed %08x: %w", crc, got, record.ErrCorrupt)
 	}
-	f := &identityFile{Identity: Identity{
+	f := &identityFile{
 		Node:        int32(binary.LittleEndian.Uint32(b[8:])),
 		DataShards:  int(binary.LittleEndian.Uint32(b[12:])),
 		Incarnation: [16]byte(b[16:32]),
 		Cluster:     [16]byte(b[32:48]),
-	}}
+	}
 	f.started, f.AddedShards, f.addedStarted = b[48]&identityStarted != 0, int(b[49]), int(b[50])
 	members, rest, err := parseMembers(body[52:])
 	if err != nil || len(rest) > 0 {

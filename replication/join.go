@@ -46,7 +46,7 @@ func (n *Node) HandleJoin(admit func(context.Context, members.Applicant) (*membe
 
 func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
 	response := joinResponse{Leaderless: n.Group(record.Metadata).Leader().Node < 0}
-	request := joinRequest{Applicant: members.Applicant{Node: from.Node, Incarnation: from.Incarnation}}
+	request := joinRequest{Node: from.Node, Incarnation: from.Incarnation}
 	err := json.Unmarshal(message, &request)
 	if err == nil && request.IsNew {
 		err = checkSafeguards(request.Process, n.process, n.config.Node)
@@ -140,7 +140,7 @@ func (n *Node) requestAt(ctx context.Context, address string, request joinReques
 
 func (n *Node) applyAt(address string) error {
 	response, err := n.requestAt(n.ctx, address, joinRequest{
-		Applicant: members.Applicant{Address: n.ownAddress(), Level: n.config.Level}, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
+		Address: n.ownAddress(), Level: n.config.Level, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
 	})
 	switch {
 	case err != nil:

@@ -237,7 +237,7 @@ func TestLeaderContactQuery(t *testing.T) {
 		if len(requested.allGroups()) > 2 {
 			t.Error("a question made a group")
 		}
-		suspect := &suspectedLeader{leaderContact: leaderContact{in: leader.node.Group(1).currentInstance()}, term: leader.node.Group(1).currentInstance().raft.CurrentTerm()}
+		suspect := &suspectedLeader{in: leader.node.Group(1).currentInstance(), term: leader.node.Group(1).currentInstance().raft.CurrentTerm()}
 		for range 200 {
 			pass(10 * time.Millisecond)
 			silences, err := leader.node.leaderWatch.queryVoter(t.Context(), requested.self(), []*suspectedLeader{suspect})
@@ -263,7 +263,7 @@ func TestLeaderContactResponse(t *testing.T) {
 		}
 		c.startAll()
 		c.leader(1)
-		suspect := &suspectedLeader{leaderContact: leaderContact{in: c.nodes[1].node.Group(1).currentInstance()}}
+		suspect := &suspectedLeader{in: c.nodes[1].node.Group(1).currentInstance()}
 		if _, err := c.nodes[1].node.leaderWatch.queryVoter(t.Context(), c.nodes[2].node.self(), []*suspectedLeader{suspect}); !errors.Is(err, record.ErrCorrupt) {
 			t.Errorf("an answer of the wrong length: %v", err)
 		}

@@ -155,9 +155,8 @@ func (c *backupScene) run(steps string) {
 			c.producer, err = c.transactions().End(c.t.Context(), c.id, c.producer, step == "commit", true)
 		case "g=5":
 			_, err = c.coordinator(c.group).CommitInTransaction(c.t.Context(), c.id, c.producer.Epoch, true, &group.TransactionalCommit{
-				ProducerID: c.producer.ID, OffsetCommit: group.OffsetCommit{
-					Group: c.group, Generation: -1, Retention: -1, Topics: []group.CommitTopic{{Name: "t", Partitions: []group.CommitPartition{{Offset: 5}}}},
-				},
+				ProducerID: c.producer.ID,
+				Group:      c.group, Generation: -1, Retention: -1, Topics: []group.CommitTopic{{Name: "t", Partitions: []group.CommitPartition{{Offset: 5}}}},
 			})
 		default:
 			c.write("t", int32(step[0]-'0'), step[2:])

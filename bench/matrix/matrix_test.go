@@ -123,7 +123,7 @@ func TestPageAndTimeline(t *testing.T) {
 	start := time.Unix(1000, 0)
 	line := &timeline{&traffic{start: start, end: start.Add(3 * bucket)}, start.Add(bucket), start.Add(2 * bucket)}
 	for i, ok := range []bool{true, false, true} {
-		line.orders = append(line.orders, &order{request: request{due: start.Add(time.Duration(i) * bucket), ok: ok}})
+		line.orders = append(line.orders, &order{due: start.Add(time.Duration(i) * bucket), ok: ok})
 	}
 	line.orders[0].view = api.View{Status: api.Shipped, Updated: &line.from}
 	var got []float64

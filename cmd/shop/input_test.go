@@ -75,7 +75,7 @@ func checkOtherCluster(t *testing.T, s *shop) {
 	if err := submit(other.cluster.Kafka(1)); err == nil || !strings.Contains(err.Error(), "another cluster") {
 		t.Errorf("another cluster: got %v", err)
 	}
-	u := &up{globalFlags: &globalFlags{terminal: terminal{Err: &bytes.Buffer{}}, Brokers: []string{other.cluster.Kafka(1)}, HTTP: []string{s.cluster.HTTP(1)}}}
+	u := &up{globalFlags: &globalFlags{Err: &bytes.Buffer{}, Brokers: []string{other.cluster.Kafka(1)}, HTTP: []string{s.cluster.HTTP(1)}}}
 	if err := u.waitForLog(t.Context(), u.config().Client); !errors.Is(err, client.ErrOtherCluster) {
 		t.Errorf("shop up: got %v, want %v", err, client.ErrOtherCluster)
 	}

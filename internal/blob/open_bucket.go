@@ -51,7 +51,7 @@ func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
 			return nil, fmt.Errorf("the parameter %s of the location's URL needs one value; give it or leave the parameter out", name)
 		}
 	}
-	b := &bucket{bucketSettings: bucketSettings{name: u.Host, retryFor: RetryFor}}
+	b := &bucket{name: u.Host, retryFor: RetryFor}
 	if prefix != "" {
 		b.prefix = prefix + "/"
 	}

@@ -118,7 +118,7 @@ func (c *cluster) listStarts(ctx context.Context, topics []*topic) {
 // startOf returns a partition's current start, or unknown.
 func (c *cluster) startOf(ctx context.Context, at location) int64 {
 	wanted := &partition{location: at, start: unknown}
-	leaderless := slices.Repeat([]*partition{{location: location{leader: -1}}}, int(at.number))
+	leaderless := slices.Repeat([]*partition{{leader: -1}}, int(at.number))
 	c.listStarts(ctx, []*topic{{name: at.topic, partitions: append(leaderless, wanted)}})
 	return wanted.start
 }

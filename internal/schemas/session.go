@@ -62,7 +62,7 @@ func (s *Session) find(q query, p Part) (*schema, error) {
 	var ofValue *schema
 	if id, ok := ID(p.Value); ok && isNumber && q.isKey {
 		// This lookup starts beside the key's, so that one Await serves both. The value reports its own error.
-		ofValue, _ = s.find(query{id: id, place: place{topic: q.topic}}, Part{Data: p.Value})
+		ofValue, _ = s.find(query{id: id, topic: q.topic}, Part{Data: p.Value})
 	}
 	why := noDoubt
 	switch {

@@ -240,7 +240,7 @@ func (s *Shard) StartElection() {
 	id := []byte(s.endpoint.config.Self.ServerID())
 	// The response is ignored, but Raft needs a channel that does not block.
 	_ = s.submitToRaft(raft.RPC{
-		Command:  &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: protocolVersion, ID: id, Addr: id}},
+		Command:  &raft.TimeoutNowRequest{ProtocolVersion: protocolVersion, ID: id, Addr: id},
 		RespChan: make(chan raft.RPCResponse, 1),
 	})
 }

@@ -159,7 +159,7 @@ func (a *Authenticator) newSCRAM(m Mechanism) (*scramExchange, error) {
 			e.login = login{user: user, mechanism: m, credential: c}
 		}
 		return scram.StoredCredentials{
-			KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations}, StoredKey: c.StoredKey, ServerKey: c.ServerKey,
+			Salt: string(c.Salt), Iters: c.Iterations, StoredKey: c.StoredKey, ServerKey: c.ServerKey,
 		}, nil
 	})
 	if err != nil {

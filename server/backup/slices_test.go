@@ -34,7 +34,7 @@ type coldStore struct {
 
 func newColdStore(t *testing.T) *coldStore {
 	t.Helper()
-	return &coldStore{brokenStore: brokenStore{Store: blob.Directory(t.TempDir())}}
+	return &coldStore{Store: blob.Directory(t.TempDir())}
 }
 
 func (s *coldStore) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {

@@ -54,7 +54,8 @@ func TestOnlyTheFirstResponseWaitsForTheDisk(t *testing.T) {
 		ahead := h.newConsumer(h.partitionsOf("es"))
 		var sizes, waits []int
 		cost, _ := h.disk.measure(func() {
-			for size, more := 0, true; more; ahead.request.Ahead.Load(h.Broker) {
+			for more := true; more; ahead.request.Ahead.Load(h.Broker) {
+				var size int
 				before := h.disk.readsSoFar()
 				size, more = ahead.fetch()
 				sizes, waits = append(sizes, size>>20), append(waits, h.disk.readsSoFar()-before)

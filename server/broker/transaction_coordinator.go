@@ -232,7 +232,7 @@ func (b *Broker) WriteMarkers(ctx context.Context, producer transaction.Producer
 		p, err := b.lookupPartition(id)
 		if err == nil {
 			err = b.writeMarker(p, &producers.Boundary{
-				Key: producers.Key{Partition: id, ID: producer.ID}, Epoch: producer.Epoch, Number: number, Committed: commit,
+				Partition: id, ID: producer.ID, Epoch: producer.Epoch, Number: number, Committed: commit,
 			}, coordinatorEpoch, func(r ProduceResult) { outcomes <- outcome{i, r.Err} })
 		}
 		if errs[i] = err; err == nil {

@@ -18,10 +18,11 @@ import (
 // commitOffset adds an offset of a topic's first partition to the producer's transaction.
 func (p *testProducer) commitOffset(name, topic string, offset record.Offset) {
 	p.c.t.Helper()
-	request := &group.TransactionalCommit{ProducerID: p.ID, OffsetCommit: group.OffsetCommit{
-		Group: name, Generation: -1, Retention: -1,
+	request := &group.TransactionalCommit{
+		ProducerID: p.ID,
+		Group:      name, Generation: -1, Retention: -1,
 		Topics: []group.CommitTopic{{Name: topic, Partitions: []group.CommitPartition{{Offset: offset}}}},
-	}}
+	}
 	p.c.eventually("commit an offset", func() error {
 		_, err := p.c.coordinator(name).CommitInTransaction(p.c.t.Context(), p.id, p.Epoch, true, request)
 		return err

@@ -93,10 +93,11 @@ func TestReadReturnsEachRecordOnce(t *testing.T) {
 				want = append(want, at)
 			}
 		}
-		request := browse.Request{Backward: rapid.Bool().Draw(t, "backward"), Limits: browse.Limits{
-			Records: rapid.IntRange(1, 30).Draw(t, "limit"), Bytes: rapid.IntRange(1, 1<<20).Draw(t, "bytes"),
+		request := browse.Request{
+			Backward: rapid.Bool().Draw(t, "backward"),
+			Records:  rapid.IntRange(1, 30).Draw(t, "limit"), Bytes: rapid.IntRange(1, 1<<20).Draw(t, "bytes"),
 			ScanBytes: rapid.IntRange(1, 1<<22).Draw(t, "scan"), Clip: rapid.IntRange(0, 1).Draw(t, "clip"),
-		}}
+		}
 		if rapid.Bool().Draw(t, "in time") {
 			request.Deadline = time.Now().Add(time.Hour)
 		}
@@ -155,9 +156,10 @@ func TestSearchCountsEachUnparsedRecordOnce(t *testing.T) {
 		}
 		field, _ := browse.ParseField("a=1")
 		search := browse.Search{Field: field, Decoding: &browse.Decoding{}}
-		request := browse.Request{From: browse.Position{Offsets: make([]int64, 2)}, Filter: search.Filter(), Limits: browse.Limits{
+		request := browse.Request{
+			From: browse.Position{Offsets: make([]int64, 2)}, Filter: search.Filter(),
 			Records: 2, Bytes: 1 << 20, ScanBytes: rapid.IntRange(1, 1<<22).Draw(t, "scan"), Deadline: time.Now().Add(time.Hour), Decoding: search.Decoding,
-		}}
+		}
 		if request.Backward = rapid.Bool().Draw(t, "backward"); request.Backward {
 			request.From, _ = browse.End(topic, -1)
 		}

@@ -225,7 +225,7 @@ func decodeResponse(request meta.Request, b []byte) outcome {
 		r := &meta.DeleteTopicsResult{}
 		for i := range wire.Items {
 			item := &wire.Items[i]
-			r.Topics = append(r.Topics, meta.DeleteTopicResult{TopicRef: meta.TopicRef{Name: item.Name, ID: item.id()}, Err: item.Err.error()})
+			r.Topics = append(r.Topics, meta.DeleteTopicResult{Name: item.Name, ID: item.id(), Err: item.Err.error()})
 		}
 		answer.response = r
 	case *meta.CreatePartitions:

@@ -33,7 +33,7 @@ func TestWire(t *testing.T) {
 		&meta.CreateTopicsResult{Topics: []meta.CreateTopicResult{
 			{Name: "t", ID: id, Partitions: 3, ReplicationFactor: 2, Set: map[string]string{"a": "b"}}, {Name: "u", Err: odd},
 		}},
-		&meta.DeleteTopicsResult{Topics: []meta.DeleteTopicResult{{TopicRef: meta.TopicRef{Name: "t", ID: id}, Err: meta.ErrUnknownTopicID}}},
+		&meta.DeleteTopicsResult{Topics: []meta.DeleteTopicResult{{Name: "t", ID: id, Err: meta.ErrUnknownTopicID}}},
 		&meta.CreatePartitionsResult{Topics: []meta.AddPartitionsResult{{Name: "t", Err: meta.ErrPolicyViolation}, {Name: "u"}}},
 		&meta.AlterConfigsResult{Resources: []meta.AlterConfigsResourceResult{{Resource: meta.Resource{Type: meta.ResourceBroker, Name: "1"}, Err: odd}, {Unchanged: true}}},
 		&meta.AlterConfigsResult{},

@@ -81,7 +81,7 @@ func (st *State) List(from, end record.Offset, most int) (list []Unsettled) {
 			next = st.ahead[i]
 		}
 		if from < next {
-			list = append(list, Unsettled{Range: Range{First: from, Last: next - 1}, Stage: StageReady})
+			list = append(list, Unsettled{First: from, Last: next - 1, Stage: StageReady})
 		}
 		from = next + 1
 	}

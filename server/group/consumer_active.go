@@ -50,7 +50,7 @@ type consumerRequest struct {
 // activateConsumer creates the volatile state of a consumer group, with the stored members if there are any.
 func (m *StateMachine) activateConsumer(id string, e *group, now time.Time) consumerRequest {
 	g := &activeConsumerGroup{
-		id: id, consumerGroup: consumerGroup{sinceMs: m.config.Date(now), members: map[string]*consumerMember{}},
+		id: id, sinceMs: m.config.Date(now), members: map[string]*consumerMember{},
 		static: map[string]string{}, timers: map[string]*consumerTimers{}, changed: map[string]bool{},
 	}
 	g.pause = newConsumerTimer(timerRebalance, g, "")

@@ -199,10 +199,11 @@ func (gr groupRequest) addMember(token uint64, r *Join, id string) {
 	if len(gr.group.members) == 0 {
 		gr.group.protocolType = r.ProtocolType
 	}
-	member := &member{isNew: true, storedMember: storedMember{
-		id: id, instanceID: r.InstanceID, clientID: r.ClientID, clientHost: r.ClientHost,
+	member := &member{
+		isNew: true,
+		id:    id, instanceID: r.InstanceID, clientID: r.ClientID, clientHost: r.ClientHost,
 		sessionTimeout: r.SessionTimeout, rebalanceTimeout: r.RebalanceTimeout, protocols: distinct(r.Protocols),
-	}}
+	}
 	if gr.group.state == StatePreparingRebalance && gr.group.previous == StateEmpty {
 		gr.group.delay.extended = true
 	}

@@ -37,7 +37,7 @@ func (p *produceDecoder) authorizePlacement(topic *meta.Topic) error {
 	if control == nil {
 		return nil
 	}
-	r := request{header: header{key: keyProduce}, connection: p.connection}
+	r := request{key: keyProduce, connection: p.connection}
 	if !r.allowsCreate(topic.Name) {
 		return errPlacementAccess
 	}

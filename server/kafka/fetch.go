@@ -388,7 +388,7 @@ type fetchResponse struct {
 // respond encodes the response and writes it with the batches of result.
 func (f *fetchHandler) respond(result *broker.FetchResult, rejection error) error {
 	r := f.request
-	out := &fetchResponse{responseWriter: responseWriter{flexible: r.version >= 12}}
+	out := &fetchResponse{flexible: r.version >= 12}
 	out.bytes = appendResponseHeader(make([]byte, 0, 128+64*len(f.slots)), r.correlation, out.flexible)
 	throttle := len(out.bytes)
 	out.int32(0)

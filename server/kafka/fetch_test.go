@@ -20,7 +20,7 @@ import (
 
 // decodeFetch decodes the body of a Fetch request.
 func decodeFetch(version int16, body []byte) (*fetchHandler, error) {
-	f := &fetchHandler{request: &request{header: header{key: keyFetch, version: version}}, replica: -1}
+	f := &fetchHandler{request: &request{key: keyFetch, version: version}, replica: -1}
 	in := requestReader{buf: body, flexible: version >= 12}
 	f.decode(&in)
 	if in.err == nil && len(in.buf) > 0 {
@@ -107,7 +107,7 @@ func TestFetchResponses(t *testing.T) {
 			s := idle(t, Limits{})
 			c := newConnection(s, &s.config.Listeners[0], ours)
 			f := &fetchHandler{
-				request:   &request{header: header{key: keyFetch, version: version, correlation: 5}, connection: c},
+				request:   &request{key: keyFetch, version: version, correlation: 5, connection: c},
 				isolation: isolation,
 				topics: []fetchedTopic{
 					{name: "orders", id: record.TopicID{1}, partitions: []requestedPartition{{index: 0}, {index: 1}, {index: 2}}},

@@ -25,7 +25,7 @@ func newBudgetedRequest(t testing.TB, version int16, bytes int64) (*request, *Se
 			}
 		}
 	}()
-	r := &request{header: header{version: version}, connection: &connection{server: s, conn: ours}, ctx: context.Background()}
+	r := &request{version: version, connection: &connection{server: s, conn: ours}, ctx: context.Background()}
 	if err := r.reserve(bytes); err != nil {
 		t.Fatal(err)
 	}

@@ -160,7 +160,7 @@ func (pr *produceResponse) finish() {
 // append appends the encoded response to dst, or nothing with acks 0, and updates the metrics.
 // errCloseConnection means that the connection has to be closed.
 func (pr *produceResponse) append(dst []byte) ([]byte, error) {
-	r := &request{header: header{key: keyProduce, version: pr.version}, connection: pr.connection}
+	r := &request{key: keyProduce, version: pr.version, connection: pr.connection}
 	start := len(dst)
 	out := responseWriter{flexible: pr.version >= pr.api.flexible}
 	out.bytes = appendResponseHeader(dst, pr.correlation, out.flexible)

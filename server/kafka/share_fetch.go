@@ -167,7 +167,7 @@ func (x *shareExchange) addDelivered(fetched *queue.Fetched) error {
 // respond encodes the response and writes it with the batches.
 func (x *shareExchange) respond(rejection error) error {
 	r := x.request
-	out := &fetchResponse{responseWriter: responseWriter{flexible: true}}
+	out := &fetchResponse{flexible: true}
 	out.bytes = appendResponseHeader(make([]byte, 0, 128+64*len(x.results)), r.correlation, true)
 	throttle := len(out.bytes)
 	out.int32(0)

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
-
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
 )

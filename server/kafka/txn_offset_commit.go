@@ -19,9 +19,7 @@ func txnOffsetCommit(r *request, in *kmsg.TxnOffsetCommitRequest) kmsg.Response 
 	out := in.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	commit := &group.TransactionalCommit{
 		ProducerID: in.ProducerID,
-		OffsetCommit: group.OffsetCommit{
-			Group: in.Group, MemberID: in.MemberID, InstanceID: stringOrEmpty(in.InstanceID), Generation: in.Generation, Retention: -1,
-		},
+		Group:      in.Group, MemberID: in.MemberID, InstanceID: stringOrEmpty(in.InstanceID), Generation: in.Generation, Retention: -1,
 	}
 	if in.Version < 3 {
 		commit.Generation = group.NoGeneration

@@ -6,9 +6,9 @@ package kafka
 // takes. A few bytes may follow the last field.
 func validateBody(schema []schemaField, body []byte, version int16, flexible bool) (memory int, err error) {
 	s := bodyValidator{
-		requestReader: requestReader{buf: body, flexible: flexible},
-		version:       version,
-		limit:         min(memoryFloor+memoryFactor*len(body), maxDecodeMemory),
+		buf: body, flexible: flexible,
+		version: version,
+		limit:   min(memoryFloor+memoryFactor*len(body), maxDecodeMemory),
 	}
 	s.validateStruct(schema, 0)
 	s.checkTrailing()

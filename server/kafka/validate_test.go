@@ -87,7 +87,7 @@ func TestScanAgreesWithKmsg(t *testing.T) {
 					if in.IsFlexible() != (version >= a.flexible) {
 						t.Fatalf("kmsg says flexible %t", in.IsFlexible())
 					}
-					s := bodyValidator{requestReader: requestReader{buf: body, flexible: version >= a.flexible}, version: version, limit: 1 << 20}
+					s := bodyValidator{buf: body, flexible: version >= a.flexible, version: version, limit: 1 << 20}
 					s.validateStruct(a.schema, 0)
 					if s.err != nil || len(s.buf) > 0 {
 						t.Fatalf("%d bytes of %d left, error %v, of %+v", len(s.buf), len(body), s.err, in)

@@ -34,7 +34,7 @@ func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Store
 	if topic == nil || r.erased[name] != nil {
 		return nil
 	}
-	stored := Stored{Original: copies.Original{Name: name, ID: topic.ID}, EventStore: topic.Options.EventStore, Partitions: map[int32]record.Partition{}}
+	stored := Stored{Name: name, ID: topic.ID, EventStore: topic.Options.EventStore, Partitions: map[int32]record.Partition{}}
 	_, ends, err := r.Bounds(name)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ type Restored struct {
 
 // OpenRestored reads the metadata of an index to which all entries of a backup have been applied.
 func OpenRestored(db *index.Index, dataShards int) (*Restored, error) {
-	r := &Restored{repair{Config: Config{Index: db, DataShards: dataShards, Intact: true}, metadata: meta.New(meta.Config{})}}
+	r := &Restored{repair{Index: db, DataShards: dataShards, Intact: true, metadata: meta.New(meta.Config{})}}
 	if err := r.scan(record.Metadata, nil, r.metadata.Load); err != nil {
 		return nil, err
 	}

@@ -189,7 +189,7 @@ func BenchmarkLookUp(b *testing.B) {
 				for j := range names {
 					names[j] = fmt.Sprint("field_", i, "_", j)
 				}
-				v := version{schema: &schema{content: content{Text: avro(names...)}, id: int32(i + 1)}, subject: fmt.Sprint("topic-", i, "-value"), number: 1}
+				v := version{schema: &schema{Text: avro(names...), id: int32(i + 1)}, subject: fmt.Sprint("topic-", i, "-value"), number: 1}
 				v.guid = v.digest()
 				log.records = append(log.records, v.record())
 			}

@@ -41,7 +41,7 @@ type recentEvent struct {
 }
 
 // lostEvent takes the place of a version that was given up in a recovery. No event is taken for a repetition of it.
-var lostEvent = recentEvent{offset: -1, id: EventID{1}, digest: digest{source: 1}}
+var lostEvent = recentEvent{offset: -1, id: EventID{1}, source: 1}
 
 // event returns what is known of a version, or nil when it is not among the newest.
 func (s *streamState) event(version int64) *recentEvent {

@@ -37,9 +37,9 @@ type backfill struct {
 }
 
 func (b *backfill) input(stream string) *Input {
-	return &Input{StoredEvent: event.StoredEvent{
+	return &Input{
 		Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: b.id, ID: b.id, Correlation: b.id, Data: b.data,
-	}}
+	}
 }
 
 func (b *backfill) cause(stream string) state.Cause {

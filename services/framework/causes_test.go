@@ -12,7 +12,7 @@ import (
 func TestCausesInARecreatedTopic(t *testing.T) {
 	c := &Core{definition: Definition{Inputs: []string{"payments"}}}
 	for id, wantSame := range map[string]bool{event.ExternalID("payments", 0, 0): false, "the writer's id": true} {
-		in := Input{StoredEvent: event.StoredEvent{Topic: "payments", Stream: "a", ID: id, Time: time.UnixMilli(1), Value: []byte("10")}}
+		in := Input{Topic: "payments", Stream: "a", ID: id, Time: time.UnixMilli(1), Value: []byte("10")}
 		later, other := in, in
 		later.Time, other.Value = time.UnixMilli(2), []byte("1")
 		first, _ := c.causeOf("a", &in)

@@ -16,7 +16,7 @@ func describeEvent[E any]() deploy.Event {
 }
 
 func describeRead[E any](topic, eventType string) deploy.Read {
-	return deploy.Read{Input: deploy.Input{Topic: topic, Type: eventType}, Event: describeEvent[E]()}
+	return deploy.Read{Topic: topic, Type: eventType, Event: describeEvent[E]()}
 }
 
 // describe returns the description of the release, without its siblings and the starts of its reactions.

@@ -133,8 +133,8 @@ func TestDecide(t *testing.T) {
 		t.Fatal(err)
 	}
 	inputs := []Input{
-		{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "first", Correlation: "order", TraceParent: "trace"}},
-		{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, Offset: 9, ID: "second"}},
+		{Topic: event.OrderEvents, ID: "first", Correlation: "order", TraceParent: "trace"},
+		{Topic: event.OrderEvents, Offset: 9, ID: "second"},
 	}
 	now := time.Date(2026, 11, 22, 10, 0, 0, 0, time.FixedZone("x", 3600))
 	draft, err := c.Decide("s", inputs, now)
@@ -154,7 +154,7 @@ func TestDecide(t *testing.T) {
 	if err != nil || retry.Events[0].ID != draft.Events[0].ID || retry.Events[1].ID != draft.Events[1].ID {
 		t.Errorf("the same decision has other ids: %v", err)
 	}
-	outcome, err := c.Decide("s", []Input{{StoredEvent: event.StoredEvent{ID: "first"}, Outcome: true}}, now)
+	outcome, err := c.Decide("s", []Input{{ID: "first", Outcome: true}}, now)
 	if err != nil || outcome.Events[0].ID != event.StepID(event.Payment, "payment.refund_requested", "s") {
 		t.Errorf("the id of an outcome: %+v, %v", outcome.Events, err)
 	}

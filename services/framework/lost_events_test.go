@@ -55,7 +55,7 @@ func TestStreamWithLostEvents(t *testing.T) {
 	defer cancel(nil)
 	s := newWriter(core, log, client.Offsets{definition.Topic: {1}}, cancel)
 	failed := 0
-	in := Input{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "i"}}
+	in := Input{Topic: event.OrderEvents, ID: "i"}
 	command := task{input: in, callback: func(_ Result, err error) {
 		if errors.Is(err, errLostEvents) {
 			failed++

@@ -90,9 +90,10 @@ func definitionsOf(components []Component) (definitions []Definition) {
 }
 
 func hostOf(h cli.Host) Host {
-	return Host{Cluster: h.Cluster, Config: Config{
-		Client: h.Client, State: state.Config{FS: state.OSFS(), Dir: h.Data, Logger: h.Logger},
+	return Host{
+		Cluster: h.Cluster,
+		Client:  h.Client, State: state.Config{FS: state.OSFS(), Dir: h.Data, Logger: h.Logger},
 		Address: h.Address, AllowedHosts: h.AllowedHosts, Listen: func(string) (net.Listener, error) { return h.Listener, nil },
 		Guard: gatekeeper.New(h.Cluster, nil, h.Logger), Logger: h.Logger, SkipStreamCheck: h.SkipStreamCheck,
-	}}
+	}
 }

@@ -173,7 +173,7 @@ func streamsOf(items []framework.PendingItem) (streams []string) {
 }
 
 func onStream(stream string) framework.PendingRequest {
-	return framework.PendingRequest{Filter: framework.PendingFilter{Stream: stream}}
+	return framework.PendingRequest{Stream: stream}
 }
 
 func TestOperatorSettlesFailingCallsWhileAnInstanceDies(t *testing.T) {
@@ -256,7 +256,7 @@ func TestOperatorMovesAndCancelsTimers(t *testing.T) {
 				s.t.Errorf("the due timers are %+v", due)
 			}
 		}
-		s.act(a, "cancel", framework.PendingRequest{Filter: framework.PendingFilter{State: "failing"}}, 1)
+		s.act(a, "cancel", framework.PendingRequest{State: "failing"}, 1)
 		s.hasBug.Store(false)
 		_, err := s.log.Stream("bills", "b").Erase(s.t.Context(), client.ExpectAny, 1)
 		succeed(s.t, err)
@@ -268,7 +268,7 @@ func TestOperatorMovesAndCancelsTimers(t *testing.T) {
 		s.act(a, "move", later, 0)
 		time.Sleep(200 * time.Second)
 		s.expect("reminded before the new time", s.streamsWith("reminded"), nil)
-		s.act(instances[1], "move", framework.PendingRequest{Filter: framework.PendingFilter{Name: "remind"}, To: time.Now()}, 10)
+		s.act(instances[1], "move", framework.PendingRequest{Name: "remind", To: time.Now()}, 10)
 		s.within(2*time.Second, "the timers fire", func() bool { return len(s.streamsWith("reminded")) == 10 })
 		s.verify(instances...)
 	})

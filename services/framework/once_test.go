@@ -53,7 +53,7 @@ func hall() Definition {
 }
 
 func moveSeats(id string, n int) Input {
-	return Input{StoredEvent: event.StoredEvent{ID: id, Data: seatsMoved{n}}}
+	return Input{ID: id, Data: seatsMoved{n}}
 }
 
 // hallLog starts a node with the topics of hall.

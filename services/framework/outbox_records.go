@@ -34,7 +34,7 @@ func (c *Core) decodeOutboxRecord(e *event.StoredEvent, r *client.Record) {
 // draftOutboxRecord returns the record with a decision's changes. Its id follows from the seed of the events' ids.
 func (c *Core) draftOutboxRecord(in *Input, stream, seed string, changes []outbox.Change) (event.StoredEvent, error) {
 	data, err := outbox.Encode(changes)
-	e := c.draftEvent(in, stream, "", &encoded{named: named{name: outbox.Type}, data: data})
+	e := c.draftEvent(in, stream, "", &encoded{name: outbox.Type, data: data})
 	e.ID, e.Source = event.ID(c.definition.StoredName(), seed, -1), outbox.Source
 	return e, err
 }

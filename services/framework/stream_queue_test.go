@@ -61,7 +61,7 @@ func TestRefusals(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			s := newWriter(core, log, client.Offsets{definition.Topic: {9}}, cancel)
 			got := ""
-			in := Input{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "i"}}
+			in := Input{Topic: event.OrderEvents, ID: "i"}
 			s.decide(ctx, "s", []task{{input: in, callback: func(result Result, err error) {
 				tx := core.Database().Begin()
 				defer tx.Discard()

@@ -25,10 +25,11 @@ var (
 
 // timerInput returns the input for the decision on a timer.
 func timerInput(t *timers.Timer) Input {
-	return Input{turn: t.Turn(), StoredEvent: event.StoredEvent{
+	return Input{
+		turn:      t.Turn(),
 		Partition: -1, Offset: -1, Version: -1, Stream: t.Stream, Type: t.Declared, Time: t.Due.UTC(),
 		ID: t.Key, Correlation: t.Correlation, TraceParent: t.TraceParent, Data: named{t.Declared, dueTimer{t.Declared}},
-	}}
+	}
 }
 
 func (in *Input) isTimer() bool {

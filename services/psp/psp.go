@@ -119,7 +119,7 @@ func New(config Config) *Server {
 	s.web.Handle(http.MethodGet, "/readyz", ok)
 	s.web.HandleMetrics(Name, func(context.Context) error { return nil })
 	s.web.Handle(http.MethodGet, "/ops/status", func(r *web.Request) error {
-		return r.JSON(http.StatusOK, provider.Status{Status: framework.Status{Service: Name, State: "ready", Address: config.Address}, Ledger: s.identity})
+		return r.JSON(http.StatusOK, provider.Status{Service: Name, State: "ready", Address: config.Address, Ledger: s.identity})
 	})
 	s.web.Handle(http.MethodPost, "/v1/charges", s.delayed(s.serveCharge))
 	s.web.Handle(http.MethodPost, "/v1/voids", s.delayed(s.serveVoid))

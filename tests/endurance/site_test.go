@@ -121,7 +121,7 @@ func (s *site) newProgram(name, executable string, args ...string) *program {
 	log, err := os.Create(path(name + ".log"))
 	s.check(err)
 	s.t.Cleanup(func() { s.check(log.Close()) })
-	return &program{name: name, Config: process.Config{Path: executable, Args: args, Env: process.Environment(), Output: log}}
+	return &program{name: name, Path: executable, Args: args, Env: process.Environment(), Output: log}
 }
 
 func (s *site) startClient(p *program) {

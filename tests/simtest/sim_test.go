@@ -268,7 +268,7 @@ type totals struct {
 }
 
 func newTotals() *totals {
-	return &totals{Result: Result{Faults: map[string]int{}, Tier: map[string]int{}}}
+	return &totals{Faults: map[string]int{}, Tier: map[string]int{}}
 }
 
 func (t *totals) add(r *Result) {

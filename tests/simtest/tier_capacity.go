@@ -34,7 +34,7 @@ const (
 func (r *run) exceedDisks(ctx context.Context) error {
 	const records = 10 * smallDisk / fillerBytes
 	c := NewCluster(3, 1, r.cluster.logger.With("cluster", "small"))
-	store := &sparseStore{storeClient: storeClient{store: newObjectStore(r.Seed)}}
+	store := &sparseStore{store: newObjectStore(r.Seed)}
 	for _, m := range c.machines {
 		m.disk.volume.capacity = smallDisk
 		m.flags = func(config *server.Config) { config.Tier = server.Tier{Location: "tier", Store: store} }

@@ -23,7 +23,7 @@ func createSchool(t *testing.T, c *client.Client) {
 }
 
 func tagged(key, id, kind string, tags ...string) client.TopicEvent {
-	event := client.TopicEvent{Key: key, Event: client.Event{ID: id, Type: kind, Source: "/s", Data: []byte(`{"a": "<"}`)}}
+	event := client.TopicEvent{Key: key, ID: id, Type: kind, Source: "/s", Data: []byte(`{"a": "<"}`)}
 	err := event.SetTags(tags...)
 	return must(event, err)
 }

@@ -48,7 +48,7 @@ func TestSpans(t *testing.T) {
 	sent := []sdk.ReadOnlySpan{last("append orders", trace.SpanKindProducer, attribute.String("messaging.message.id", "1"))}
 	_, _ = c.Stream("orders", "a").Append(ctx, client.ExpectNone, client.Event{ID: "2", Type: "placed", Source: "/test"})
 	last("append orders", trace.SpanKindProducer, attribute.Bool("stela.append.conflict", true))
-	_, err = c.Append(ctx, "orders", client.TopicAppend{Events: []client.TopicEvent{{Key: "b", Event: client.Event{ID: "3", Type: "placed", Source: "/test"}}}})
+	_, err = c.Append(ctx, "orders", client.TopicAppend{Events: []client.TopicEvent{{Key: "b", ID: "3", Type: "placed", Source: "/test"}}})
 	must(err)
 	sent = append(sent, last("append orders", trace.SpanKindProducer, attribute.Int64("messaging.kafka.offset", 1)))
 

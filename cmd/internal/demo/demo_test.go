@@ -25,7 +25,7 @@ func TestDemoInterrupted(t *testing.T) {
 	if err := (&demo{}).exitError(true, cause); err != nil {
 		t.Errorf("a spectator who left: %v", err)
 	}
-	if err := (&demo{Config: Config{Exit: true}}).exitError(true, cause); err == nil {
+	if err := (&demo{Exit: true}).exitError(true, cause); err == nil {
 		t.Error("an interrupted demo with --exit reports success")
 	}
 }

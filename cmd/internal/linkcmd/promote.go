@@ -20,7 +20,7 @@ type linkPromote struct {
 }
 
 func newLinkPromote(g *cli.Globals) *cobra.Command {
-	c := &linkPromote{linkFlags: linkFlags{Globals: g}}
+	c := &linkPromote{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "promote --from ADDRESSES {TOPIC... | --all}",
 		Short: "Copy the last records, and open topics to producers",

@@ -31,7 +31,7 @@ type linkRun struct {
 }
 
 func newLinkRun(g *cli.Globals) *cobra.Command {
-	c := &linkRun{linkFlags: linkFlags{Globals: g}}
+	c := &linkRun{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "run --from ADDRESSES",
 		Short: "Copy topics, configs and groups' offsets until interrupted",

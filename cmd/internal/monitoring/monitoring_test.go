@@ -152,7 +152,7 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 		if err := producer.Produce(ctx, &client.Record{Topic: "orders", Value: []byte("x")}); err != nil {
 			return err
 		}
-		event := client.TopicEvent{Key: "a", Event: client.Event{ID: "1", Type: "t", Source: "/test"}}
+		event := client.TopicEvent{Key: "a", ID: "1", Type: "t", Source: "/test"}
 		if _, err := log.Append(ctx, "ledger", client.TopicAppend{Events: []client.TopicEvent{event}}); err != nil {
 			return err
 		}

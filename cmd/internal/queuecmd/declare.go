@@ -22,7 +22,7 @@ type queueDeclare struct {
 }
 
 func newQueueCreate(g *cli.Globals) *cobra.Command {
-	c := &queueDeclare{queueCommand: queueCommand{Globals: g}}
+	c := &queueDeclare{Globals: g}
 	return c.addFlags(&cobra.Command{
 		Use:   "create QUEUE --topic TOPIC",
 		Short: "Create a queue on existing topics",
@@ -42,7 +42,7 @@ settled a message, unless you add --hold-retention=false.`,
 }
 
 func newQueueAlter(g *cli.Globals) *cobra.Command {
-	c := &queueDeclare{queueCommand: queueCommand{Globals: g}, alter: true}
+	c := &queueDeclare{Globals: g, alter: true}
 	cmd := c.addFlags(&cobra.Command{
 		Use:   "alter QUEUE",
 		Short: "Change the configs of a queue or add topics",

@@ -34,7 +34,7 @@ type peekedMessage struct {
 }
 
 func newQueuePeek(g *cli.Globals) *cobra.Command {
-	c := &queuePeek{queueCommand: queueCommand{Globals: g}}
+	c := &queuePeek{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "peek QUEUE",
 		Short: "List waiting messages, or dead letters with their errors",

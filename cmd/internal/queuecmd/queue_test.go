@@ -23,7 +23,7 @@ func TestRedriveEnds(t *testing.T) {
 		"when none is left":              {5, []client.Redriven{{Returned: 2}, {}}, []int{5, 3}, client.Redriven{Returned: 2}},
 		"when all are postponed":         {5, []client.Redriven{{Returned: 2, Postponed: 3}, {Postponed: 3}}, []int{5, 3}, client.Redriven{Returned: 2, Postponed: 3}},
 	} {
-		c := &queueRedrive{queueCommand: queueCommand{Globals: &cli.Globals{Terminal: &cli.Terminal{Err: io.Discard}}, timeout: time.Minute}}
+		c := &queueRedrive{Globals: &cli.Globals{Terminal: &cli.Terminal{Err: io.Discard}}, timeout: time.Minute}
 		var limits []int
 		got, err := c.redrive(t.Context(), func(_ context.Context, limit int) (client.Redriven, error) {
 			if limits = append(limits, limit); len(limits) > len(test.responses) {

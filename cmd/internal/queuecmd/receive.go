@@ -40,7 +40,7 @@ type queueReceive struct {
 }
 
 func newQueueReceive(g *cli.Globals) *cobra.Command {
-	c := &queueReceive{queueCommand: queueCommand{Globals: g}}
+	c := &queueReceive{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "receive QUEUE",
 		Short: "Print the messages of a queue and accept them",

@@ -21,7 +21,7 @@ type queueRedrive struct {
 }
 
 func newQueueRedrive(g *cli.Globals) *cobra.Command {
-	c := &queueRedrive{queueCommand: queueCommand{Globals: g}}
+	c := &queueRedrive{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "redrive QUEUE [TOPIC/PARTITION/OFFSET]",
 		Short: "Return dead letters to their queue",

@@ -19,7 +19,7 @@ type queueReset struct {
 }
 
 func newQueueReset(g *cli.Globals) *cobra.Command {
-	c := &queueReset{queueCommand: queueCommand{Globals: g}}
+	c := &queueReset{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "reset QUEUE --to start|end|TIME",
 		Short: "Make a queue without members start again at a position",

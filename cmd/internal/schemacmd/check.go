@@ -12,7 +12,7 @@ import (
 )
 
 func newCheck(g *cli.Globals) *cobra.Command {
-	c := &input{schemaCommand: schemaCommand{Globals: g}}
+	c := &input{Globals: g}
 	var against string
 	cmd := &cobra.Command{
 		Use:   "check SUBJECT FILE",

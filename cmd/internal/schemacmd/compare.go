@@ -40,7 +40,7 @@ type comparison struct {
 }
 
 func newCompare(g *cli.Globals) *cobra.Command {
-	c := &comparison{schemaCommand: schemaCommand{Globals: g}, differences: []difference{}}
+	c := &comparison{Globals: g, differences: []difference{}}
 	var flags cli.RegistryFlags
 	cmd := &cobra.Command{
 		Use:   "compare --schema-registry URL",

@@ -25,7 +25,7 @@ type compatibility struct {
 }
 
 func newCompatibility(g *cli.Globals) *cobra.Command {
-	c := &compatibility{schemaCommand: schemaCommand{Globals: g}}
+	c := &compatibility{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "compatibility [SUBJECT]",
 		Short: "Show or set which changes a subject accepts",

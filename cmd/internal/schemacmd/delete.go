@@ -25,7 +25,7 @@ type deleted struct {
 }
 
 func newDelete(g *cli.Globals) *cobra.Command {
-	c := &deletion{schemaCommand: schemaCommand{Globals: g}}
+	c := &deletion{Globals: g}
 	cmd := g.AddYes(&cobra.Command{
 		Use:   "delete SUBJECT...",
 		Short: "Delete subjects, or one version",

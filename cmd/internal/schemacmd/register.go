@@ -11,7 +11,7 @@ import (
 )
 
 func newRegister(g *cli.Globals) *cobra.Command {
-	c := &input{schemaCommand: schemaCommand{Globals: g}}
+	c := &input{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "register SUBJECT FILE",
 		Short: "Add a schema to a subject, if it is compatible",

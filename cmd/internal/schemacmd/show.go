@@ -30,7 +30,7 @@ type description struct {
 }
 
 func newShow(g *cli.Globals) *cobra.Command {
-	c := &show{schemaCommand: schemaCommand{Globals: g}}
+	c := &show{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "show [SUBJECT]",
 		Short: "Show a version of a subject, or the schema with an id",

@@ -35,7 +35,7 @@ type topicRestore struct {
 }
 
 func newTopicRestore(g *cli.Globals) *cobra.Command {
-	c := &topicRestore{topicImport: topicImport{Globals: g}}
+	c := &topicRestore{Globals: g}
 	cmd := &cobra.Command{
 		Use:   "restore TOPIC --from LOCATION",
 		Short: "Restore one topic from a backup into the running cluster",

@@ -163,7 +163,7 @@ func TestDumpFollowsTheHashedKeysOfTheTopic(t *testing.T) {
 
 func TestImportResumesWithTheHashesThatItBeganWith(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *Cluster, _ *strings.Builder) {
-		j := &job{Cluster: c, Request: Request{Topic: "begun", Source: sourceOf(kcatDump("t", 0, 1, 2))}}
+		j := &job{Cluster: c, Topic: "begun", Source: sourceOf(kcatDump("t", 0, 1, 2))}
 		if err := j.surveySource(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -72,13 +72,13 @@ func TestCommands(t *testing.T) {
 		When("a", "place", Placed{Cents: 5}).Then(Placed{Cents: 5}).
 		When("a", "place", Placed{Cents: 6}).ThenRefused("exists").
 		When("b", "place", []byte(`{"Cent":1}`)).ThenFails("unknown field").
-		ThenState("a", Order{Placed: Placed{Cents: 5}})
+		ThenState("a", Order{Cents: 5})
 }
 
 func TestOldTypeNames(t *testing.T) {
 	c := orders()
 	framework.Event(c, "created", func(s *Order, e Placed) { s.Placed = e })
-	frameworktest.For(t, c).Given("a", PlacedInEuros{2}).ThenState("a", Order{Placed: Placed{Cents: 200}})
+	frameworktest.For(t, c).Given("a", PlacedInEuros{2}).ThenState("a", Order{Cents: 200})
 	if e, err := c.EventOf(Placed{}); err != nil || e.EventType() != "placed.v2" {
 		t.Errorf("appended as %v, %v; want the first name", e, err)
 	}
@@ -115,7 +115,7 @@ func TestReactions(t *testing.T) {
 		WhenEvent("payments", "b", "", []byte("not JSON")).ThenFails("malformed event").
 		WhenEvent("payment", "b", "", Payment{"b"}).ThenFails("does not read topic").
 		At(deadline).WhenEvent("payments", "", "", Payment{"b"}).ThenRefused("late").
-		ThenState("b", Order{Placed: Placed{Until: deadline}, Expired: true})
+		ThenState("b", Order{Until: deadline, Expired: true})
 }
 
 func TestTimers(t *testing.T) {

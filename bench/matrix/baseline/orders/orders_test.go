@@ -38,7 +38,8 @@ func TestForms(t *testing.T) {
 				}
 				defer database.Close()
 				p := baseline.NewProgram(c.options, database)
-				s := &service{Program: p, slots: make(chan struct{}, 1), Modules: Modules{
+				s := &service{
+					Program: p, slots: make(chan struct{}, 1),
 					Reserve: warehouse.Reserve(p), Dispatch: parcels.Dispatch(p),
 					Refund: func(context.Context, string) (provider.Entry, error) {
 						return provider.Entry{Status: provider.Voided}, nil
@@ -49,7 +50,7 @@ func TestForms(t *testing.T) {
 						}
 						return provider.Entry{Status: provider.Charged}, nil
 					},
-				}}
+				}
 				_, err = s.place(t.Context(), event.OrderPlaced{OrderID: "1", Lines: []event.Line{{SKU: c.sku, Quantity: 1}}})
 				time.Sleep(time.Minute)
 				p.Read(func(tx *state.Tx) {

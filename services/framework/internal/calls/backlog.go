@@ -149,7 +149,7 @@ func (b *backlog) add(c *Call, isInherited bool, now time.Time) *item {
 	b.remove(c.Stream)
 	it := &item{
 		stream: c.Stream, key: c.Cause.ID, found: now, isSettled: c.Note.IsSettled(), isInherited: isInherited,
-		record: record{since: c.Note.Since, attempts: c.Note.Attempts, err: errorOf(&c.Note)},
+		since: c.Note.Since, attempts: c.Note.Attempts, err: errorOf(&c.Note),
 	}
 	switch b.items[c.Stream] = it; {
 	case it.isSettled:

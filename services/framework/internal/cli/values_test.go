@@ -7,7 +7,7 @@ import (
 )
 
 func TestFlagsTakeDaysAndHomePaths(t *testing.T) {
-	c := &commandLine{Process: Process{Getenv: func(string) string { return "/home/ada" }}}
+	c := &commandLine{Getenv: func(string) string { return "/home/ada" }}
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	c.loginFlags(flags)
 	timeout := flags.Duration("timeout", 0, "")

@@ -18,7 +18,7 @@ func (c *comparison) compareParked(isPlan bool) {
 		topics = []string{now.Topic}
 	}
 	for _, topic := range topics {
-		probe := &Probe{Input: Input{Topic: topic}, Fact: Parked, accepted: now.AcceptsParked}
+		probe := &Probe{Topic: topic, Fact: Parked, accepted: now.AcceptsParked}
 		if len(c.Past) > 0 {
 			probe.changed, probe.accepted = now.changedTypes(c.latest(), topic), max(probe.accepted, c.latest().AcceptsParked)
 		}

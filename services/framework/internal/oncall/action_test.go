@@ -19,7 +19,7 @@ func TestMoveNeedsATimeThatSorts(t *testing.T) {
 func TestStepDecidesOnTheCurrentState(t *testing.T) {
 	tx, name := state.NewScratch().Begin(), namesOf(Timers, "t")[0]
 	apply(tx, "s", outbox.Change{Op: outbox.Start, Effect: "t", Key: "k", Due: new(epoch.In(time.FixedZone("", 3600)))})
-	step := Step{verb: Move, name: name, item: &Item{Stream: "s", Key: "k"}, request: &Request{Filter: Filter{State: overdue}, To: epoch.Add(time.Hour)}}
+	step := Step{verb: Move, name: name, item: &Item{Stream: "s", Key: "k"}, request: &Request{State: overdue, To: epoch.Add(time.Hour)}}
 	changes := step.Decide(tx, epoch)
 	if len(changes) != 2 || changes[1].Due.Format(time.RFC3339) != "2030-01-01T02:00:00+01:00" {
 		t.Fatalf("the move has not kept the timer's offset: %+v", changes)

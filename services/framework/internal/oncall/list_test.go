@@ -94,7 +94,7 @@ func withTimers(t testing.TB, config state.Config, count int) (*state.Database, 
 		}
 		tx.Discard()
 	}
-	first := query{Filter: Filter{Limit: defaultPage}, names: namesOf(Timers, "t"), now: epoch}
+	first := query{Limit: defaultPage, names: namesOf(Timers, "t"), now: epoch}
 	middle, failing := first, first
 	middle.after, failing.State = place{Due: epoch.Add(time.Duration(count/2) * time.Second), Effect: "t"}, "failing"
 	return database, map[string]*query{"first": &first, "middle": &middle, "failing": &failing}
@@ -145,7 +145,7 @@ func TestPageOfCallsInAState(t *testing.T) {
 	all := []string{"a1", "b1", "c1", "c2", "d1"}
 	for filter, want := range map[string][]string{"": all, pending: all, started: {"a1", "c1"}, "failing": {"b1", "c2", "d1"}, "given-up": {"d1"}} {
 		var got []string
-		for _, it := range (&query{Filter: Filter{State: filter, Limit: 9}, names: namesOf(Calls, "x"), now: epoch}).page([]Source{{Tx: tx}}).Items {
+		for _, it := range (&query{State: filter, Limit: 9, names: namesOf(Calls, "x"), now: epoch}).page([]Source{{Tx: tx}}).Items {
 			got = append(got, it.Key)
 		}
 		if !slices.Equal(got, want) {

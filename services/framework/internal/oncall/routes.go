@@ -187,7 +187,7 @@ func (o *Routes) actUnseen(r *web.Request, verb Verb, request *Request) error {
 	} else if err != nil {
 		return web.NewProblem(http.StatusServiceUnavailable, "the action has not finished; repeat it").WithRetryAfter(1)
 	}
-	return r.JSON(http.StatusOK, Result{Page: Page{Items: []Item{}}, Hidden: true})
+	return r.JSON(http.StatusOK, Result{Items: []Item{}, Hidden: true})
 }
 
 // act applies an action to one page.

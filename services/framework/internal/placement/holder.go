@@ -125,7 +125,7 @@ func (h *Holder) Copies() Copies {
 		return list
 	}
 	return Copies{
-		Report:  Report{Last: h.share, Warm: in(warm), Stored: in(loading, warm, leaving), Returned: h.returned},
+		Last: h.share, Warm: in(warm), Stored: in(loading, warm, leaving), Returned: h.returned,
 		Working: slices.DeleteFunc(in(warm), func(p int32) bool { return !has(h.share.Own, p) }),
 		Loading: in(loading), Current: in(warm, leaving), Obsolete: in(obsolete),
 	}
