@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"

@@ -35,7 +35,6 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
