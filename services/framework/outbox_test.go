@@ -176,6 +176,8 @@ func TestErasureNamesTheCallsThatItEnds(t *testing.T) {
 		g.must(g.deploy(0, g.release(gymRelease{}), false))
 		g.command(0, "a", "visit", time.Hour)
 		g.command(0, "a", "visit", time.Hour)
+		// An attempt that the erasure overtakes would be listed as well.
+		g.awaitStatus(0, func(s Status) bool { return s.FailingCalls == 1 })
 		_, err := g.log.Stream("gym", "a").Erase(g.t.Context(), client.ExpectAny, 1)
 		g.must(err)
 		g.awaitStatus(0, func(s Status) bool { return s.Aside == 1 && s.PendingCalls == 0 })
