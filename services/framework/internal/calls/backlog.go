@@ -1,6 +1,7 @@
 package calls
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -63,8 +64,8 @@ type backlog struct {
 	giveUpAfter time.Duration
 	handover    time.Duration // how long a former owner may need to finish an attempt
 
-	mu      sync.Mutex          // guards all below, and the items
-	touched map[string]struct{} // streams whose state has changed since the worker looked at it
+	mu      sync.Mutex     // guards all below, and the items
+	touched map[string]int // streams whose state has changed since the worker looked at it, numbered in that order
 	items   map[string]*item
 	retries map[string]*item // the items that have failed
 	// These lists have the other items in the order of their arrival, and may have some that have left since.
@@ -77,7 +78,7 @@ type backlog struct {
 
 func newBacklog(giveUpAfter, handover time.Duration) *backlog {
 	return &backlog{
-		giveUpAfter: giveUpAfter, handover: handover, touched: map[string]struct{}{}, items: map[string]*item{},
+		giveUpAfter: giveUpAfter, handover: handover, touched: map[string]int{}, items: map[string]*item{},
 		retries: map[string]*item{}, unhandled: map[string]unhandled{}, foreign: map[string]Holder{},
 	}
 }
@@ -86,21 +87,27 @@ func (b *backlog) touch(streams []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, stream := range streams {
-		b.touched[stream] = struct{}{}
+		b.touchOne(stream)
 	}
 }
 
-// takeTouched returns the streams to look at. It leaves out busy ones, which end touches again.
+// touchOne needs the caller to hold mu.
+func (b *backlog) touchOne(stream string) {
+	if _, found := b.touched[stream]; !found {
+		b.touched[stream] = len(b.touched)
+	}
+}
+
+// takeTouched returns the streams to look at, in the order of their changes. It leaves out busy ones, which end touches again.
 func (b *backlog) takeTouched() (streams []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for stream := range b.touched {
-		if it := b.items[stream]; it == nil || !it.isBusy {
-			streams = append(streams, stream)
-		}
+	streams = make([]string, len(b.touched))
+	for stream, place := range b.touched {
+		streams[place] = stream
 	}
-	b.touched = map[string]struct{}{}
-	return streams
+	b.touched = map[string]int{}
+	return slices.DeleteFunc(streams, func(stream string) bool { return b.items[stream] != nil && b.items[stream].isBusy })
 }
 
 // update records what the state says about a stream. mayBeOld says that its call may have been pending for a while.
@@ -253,7 +260,7 @@ func (b *backlog) end(worked *item, needsRetry bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.busy--
-	b.touched[worked.stream] = struct{}{}
+	b.touchOne(worked.stream)
 	if !needsRetry {
 		b.remove(worked.stream)
 		return
@@ -270,7 +277,8 @@ func (b *backlog) keep(late *response) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if it := b.items[late.call.Stream]; it != nil && it.key == late.call.Cause.ID {
-		it.unkept, b.touched[it.stream] = late, struct{}{}
+		it.unkept = late
+		b.touchOne(it.stream)
 	}
 }
 
