@@ -34,12 +34,15 @@ func TestBehaviourOfRetention(t *testing.T) {
 			found         map[int64]int64 // offsets by the timestamp that was asked for
 		}
 		onKafka, onStela := runOnBoth(t, c, func(t *testing.T, s *contender) outcome {
-			l := newDatedLog(t, s, "by-time", began, map[string]string{"retention.ms": "3600000"})
+			// Stela keeps every record for retention.ms after its write. That is therefore short, and the records that
+			// must outlast the test are dated ahead.
+			const aheadAge = -time.Hour
+			l := newDatedLog(t, s, "by-time", began, map[string]string{"retention.ms": "20000"})
 			l.trimFutureRecord()
 			l.writeMix(10, false, expiredAge)
 			expired := l.roll(expiredAge)
-			l.writeMix(30, true, expiredAge, recentAge, futureAge)
-			l.write("last", recentAge, 1)
+			l.writeMix(30, true, expiredAge, aheadAge, futureAge)
+			l.write("last", aheadAge, 1)
 			await(t.Context(), t, "the expired records behind a trimmed future record go", func() error { return l.startsFrom(expired) })
 			written := slices.DeleteFunc(slices.Clone(l.written), func(r loggedRecord) bool { return r.offset < expired })
 			return outcome{written, l.read(), l.lookUp(written)}
