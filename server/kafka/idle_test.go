@@ -139,7 +139,7 @@ func TestIdleConnections(t *testing.T) {
 		{"after a long text", false, 500, func(c *crowd, conn net.Conn) { c.produce(conn, long) }, 24 << 10},
 		{"after a long topic name", false, 500, func(c *crowd, conn net.Conn) { c.produceTo(conn, long) }, 24 << 10},
 		{"silent with TLS", true, 5_000, nil, 24 << 10},
-		{"after a request with TLS", true, 500, (*crowd).ask, 36 << 10}, // The race detector adds half.
+		{"after a request with TLS", true, 500, (*crowd).ask, 32 << 10},
 		{"after a long text with TLS", true, 500, func(c *crowd, conn net.Conn) { c.produce(conn, long) }, 56 << 10},
 	} {
 		t.Run(test.name, func(t *testing.T) {
