@@ -23,6 +23,9 @@ func (s *Server) Remove(ctx context.Context, node int32) error { return s.member
 // previousLevel is the feature level of the previous release.
 const previousLevel = meta.NewestLevel - 1
 
+// FeatureLevel is the level that a cluster reaches once all its nodes run this release.
+const FeatureLevel = meta.NewestLevel
+
 // oldestHeldLevel is the lowest level that any release could hold. A node keeps its flags in an upgrade.
 const oldestHeldLevel = 5
 

@@ -56,9 +56,9 @@ type Recovery struct {
 	Node int32
 	replication.Recovery
 	// Records are lost, as far as the directory can tell.
-	Records []recovery.LostRange
+	Records []LostRange
 	// Transactions were ended by the recovery, or are torn.
-	Transactions []recovery.Transaction
+	Transactions []RecoveredTransaction
 	// UnknownPartitions counts the partitions with records whose creation the metadata has lost.
 	UnknownPartitions int
 	// Damaged lists the damaged places in the log that did not keep it from opening. Recovery keeps the later
@@ -81,8 +81,19 @@ type Recovery struct {
 	// WasFenced says that another cluster had taken over from this node's.
 	WasFenced bool
 	// Before describes the directory as the recovery has found it.
-	Before recovery.Before
+	Before StateBeforeRecovery
 }
+
+type (
+	// A LostRange is a range of a partition's offsets whose records a recovery has lost.
+	LostRange = recovery.LostRange
+	// A RecoveredTransaction is a transaction that a recovery has ended, or has found torn.
+	RecoveredTransaction = recovery.Transaction
+	// A TransactionPart is a partition or a consumer group in a RecoveredTransaction.
+	TransactionPart = recovery.Part
+	// StateBeforeRecovery describes a directory as a recovery has found it.
+	StateBeforeRecovery = recovery.Before
+)
 
 // A RecoveryPreview is a data directory as a recovery would leave it. The changes exist only in memory.
 type RecoveryPreview struct {

@@ -61,9 +61,12 @@ type Restored struct {
 	ColdBytes     int64 // of the slices
 	// Revocations came after the point and up to NewestPoint. The restore has repeated them, unless it was
 	// WithRevoked. In that case NewestPoint is zero if the backup is too damaged to tell.
-	Revocations []access.Revocation
+	Revocations []Revocation
 	NewestPoint time.Time
 }
+
+// A Revocation is one change that takes access away, such as the deletion of a user.
+type Revocation = access.Revocation
 
 // Restore makes a directory the only node of a new cluster, with the data of a backup. Other nodes may
 // join it. Retention is paused, so that old records do not expire at once. If the backup is damaged or does

@@ -4,17 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io"
 	"maps"
-	"math"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -30,104 +26,29 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/cli"
+	"github.com/stela-db/stela/internal/testkit/docpage"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/tests/testcluster"
 )
-
-var updatePages = flag.Bool("update", false, "write the generated parts of the pages in docs/ instead of comparing them")
 
 // TestPages checks that the reference tables in docs/ agree with the code.
 func TestPages(t *testing.T) {
 	node := startForPages(t)
-	configuration := newPage(t, "reference/configuration.md")
-	configuration.part("flags", flagTable())
-	effective, ignored := configTables(meta.TopicKeys(), false)
-	configuration.part("topic configs", effective)
-	configuration.part("topic configs without effect", ignored)
-	effective, ignored = configTables(meta.BrokerKeys(), true)
-	configuration.part("broker configs", effective)
-	configuration.part("broker configs without effect", ignored)
+	configuration := docpage.Open(t, "docs/reference/configuration.md")
+	configuration.Part("flags", flagTable())
 	series := allSeries(t)
-	configuration.part("metrics", seriesTable(series))
-	configuration.check()
+	configuration.Part("metrics", seriesTable(series))
+	configuration.Check()
 
-	queues := newPage(t, "reference/queues.md")
-	effective, ignored = configTables(meta.GroupKeys(), false)
-	queues.part("group configs", effective)
-	queues.part("group configs without effect", ignored)
-	queues.check()
-
-	clients := newPage(t, "reference/kafka.md")
-	clients.part("api keys", apiTable(t, node.Kafka["PLAINTEXT"]))
-	clients.check()
+	clients := docpage.Open(t, "docs/reference/kafka.md")
+	clients.Part("api keys", apiTable(t, node.Kafka["PLAINTEXT"]))
+	clients.Check()
 
 	for _, name := range scrapedSeries(t, node.HTTP) {
 		if _, listed := series[name]; !listed {
 			t.Errorf("a node has the series %s, which allSeries does not find in the code", name)
 		}
 	}
-}
-
-// A page is a Markdown file with generated parts, each between <!-- generated: NAME --> and <!-- end -->.
-type page struct {
-	t    *testing.T
-	path string
-	old  string
-	text string
-}
-
-func newPage(t *testing.T, name string) *page {
-	path := filepath.Join("..", "..", "docs", name)
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &page{t: t, path: path, old: string(text), text: string(text)}
-}
-
-func (p *page) part(name, content string) {
-	p.t.Helper()
-	begin, end := "<!-- generated: "+name+" -->\n", "<!-- end -->"
-	before, rest, found := strings.Cut(p.text, begin)
-	_, after, closed := strings.Cut(rest, end)
-	if !found || !closed {
-		p.t.Fatalf("%s has no part %q", p.path, name)
-	}
-	p.text = before + begin + "\n" + content + "\n" + end + after
-}
-
-func (p *page) check() {
-	p.t.Helper()
-	switch {
-	case p.text == p.old:
-	case *updatePages:
-		if err := os.WriteFile(p.path, []byte(p.text), 0o644); err != nil {
-			p.t.Fatal(err)
-		}
-	default:
-		p.t.Errorf("%s is outdated: run 'make docs'", p.path)
-	}
-}
-
-// row writes one row of a Markdown table.
-func row(b *strings.Builder, cells ...string) {
-	for _, cell := range cells {
-		b.WriteString("| " + strings.ReplaceAll(cell, "|", `\|`) + " ")
-	}
-	b.WriteString("|\n")
-}
-
-func head(b *strings.Builder, cells ...string) {
-	row(b, cells...)
-	b.WriteString(strings.Repeat("|---", len(cells)) + "|\n")
-}
-
-func code(text string) string {
-	if text == "" {
-		return ""
-	}
-	return "`" + text + "`"
 }
 
 var defaultInUsage = regexp.MustCompile(` \(default (.*)\)$`)
@@ -140,13 +61,13 @@ func flagTable() string {
 		}
 	}
 	b := &strings.Builder{}
-	head(b, "flag", "default", "meaning")
+	docpage.Head(b, "flag", "default", "meaning")
 	serve.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
 		if flag.Name == "help" {
 			return
 		}
 		value, usage := pflag.UnquoteUsage(flag)
-		standard := code(strings.Trim(flag.DefValue, "[]"))
+		standard := docpage.Code(strings.Trim(flag.DefValue, "[]"))
 		if said := defaultInUsage.FindStringSubmatch(usage); said != nil { // the real default of flags whose value 0 means it
 			standard, usage = said[1], strings.TrimSuffix(usage, said[0])
 		}
@@ -154,95 +75,9 @@ func flagTable() string {
 		if flag.Shorthand != "" {
 			name = "-" + flag.Shorthand + ", " + name
 		}
-		row(b, code(strings.TrimSpace(name+" "+value)), standard, usage)
+		docpage.Row(b, docpage.Code(strings.TrimSpace(name+" "+value)), standard, usage)
 	})
 	return b.String()
-}
-
-// configTables returns a table of the configs with an effect and one of the configs that are only accepted.
-func configTables(keys []meta.ConfigKey, broker bool) (effective, ignored string) {
-	works, accepted := &strings.Builder{}, &strings.Builder{}
-	columns := []string{"config", "values", "default", "meaning"}
-	if broker {
-		columns = slices.Insert(columns, 3, "at run time")
-	}
-	head(works, columns...)
-	reasons := map[string][]string{}
-	for i := range keys {
-		key := &keys[i]
-		if key.NoEffect != "" {
-			reasons[key.NoEffect] = append(reasons[key.NoEffect], code(key.Name))
-			continue
-		}
-		cells := []string{code(key.Name), allowed(key), standardValue(key), key.Documentation}
-		if broker {
-			changes := ""
-			if key.Dynamic {
-				changes = "yes"
-			}
-			cells = slices.Insert(cells, 3, changes)
-		}
-		row(works, cells...)
-	}
-	head(accepted, "configs", "why they mean nothing")
-	for _, reason := range slices.SortedFunc(maps.Keys(reasons), func(a, b string) int { return strings.Compare(reasons[a][0], reasons[b][0]) }) {
-		row(accepted, strings.Join(reasons[reason], ", "), reason)
-	}
-	return works.String(), accepted.String()
-}
-
-// standardValue returns a config's default, and long times also in hours or days.
-func standardValue(key *meta.ConfigKey) string {
-	if key.Default == "" {
-		return ""
-	}
-	n, err := strconv.ParseInt(key.Default, 10, 64)
-	if n == math.MaxInt64 || n == math.MaxInt32 {
-		return "no limit"
-	}
-	if err != nil || !strings.HasSuffix(key.Name, ".ms") || n < 60_000 {
-		return code(key.Default)
-	}
-	readable := strconv.FormatInt(n/60_000, 10) + " min"
-	if n%86_400_000 == 0 {
-		readable = strconv.FormatInt(n/86_400_000, 10) + " d"
-	} else if n%3_600_000 == 0 {
-		readable = strconv.FormatInt(n/3_600_000, 10) + " h"
-	}
-	return code(key.Default) + " (" + readable + ")"
-}
-
-// allowed returns the values that a config accepts, taken from the error of its check.
-func allowed(key *meta.ConfigKey) string {
-	kind := map[meta.ConfigType]string{
-		meta.TypeBoolean: "true, false", meta.TypeInt: "number", meta.TypeLong: "number", meta.TypeDouble: "number", meta.TypeList: "list",
-	}[key.Type]
-	probes := []string{"?", "[", "true", "-9223372036854775808", "9223372036854775807", "-2147483648", "2147483647", "-1"}
-	var limits []string
-	for _, probe := range probes {
-		err := key.Check(probe)
-		if err == nil {
-			continue
-		}
-		var reasons interface{ Unwrap() []error }
-		if !errors.As(err, &reasons) {
-			continue
-		}
-		reason := reasons.Unwrap()[0].Error()
-		if strings.Contains(reason, "whole number") || strings.Contains(reason, "a number") || strings.Contains(reason, "true or false") || strings.Contains(reason, "pattern") {
-			continue
-		}
-		for _, prefix := range []string{"must be ", "each item ", "must be "} {
-			reason = strings.TrimPrefix(reason, prefix)
-		}
-		if !slices.Contains(limits, reason) {
-			limits = append(limits, reason)
-		}
-	}
-	if len(limits) == 0 {
-		return kind
-	}
-	return strings.TrimPrefix(strings.Join(limits, ", "), "one of ")
 }
 
 // A seriesDoc documents a series of /metrics.
@@ -318,13 +153,13 @@ func addSeries(all map[string]seriesDoc, call *ast.CallExpr) {
 
 func seriesTable(all map[string]seriesDoc) string {
 	b := &strings.Builder{}
-	head(b, "series", "type", "labels", "meaning")
+	docpage.Head(b, "series", "type", "labels", "meaning")
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		labels := make([]string, len(all[name].labels))
 		for i, label := range all[name].labels {
-			labels[i] = code(label)
+			labels[i] = docpage.Code(label)
 		}
-		row(b, code(name), all[name].kind, strings.Join(labels, ", "), all[name].help)
+		docpage.Row(b, docpage.Code(name), all[name].kind, strings.Join(labels, ", "), all[name].help)
 	}
 	return b.String()
 }
@@ -353,7 +188,7 @@ func awaitNewestLevel(t *testing.T, address string) {
 		if err == nil {
 			err = json.Unmarshal(body, &cluster)
 		}
-		if err == nil && cluster.FeatureLevel < meta.NewestLevel {
+		if err == nil && cluster.FeatureLevel < server.FeatureLevel {
 			err = fmt.Errorf("the level is %d", cluster.FeatureLevel)
 		}
 		return err
@@ -373,9 +208,9 @@ func apiTable(t *testing.T, address string) string {
 		t.Fatal(err)
 	}
 	b := &strings.Builder{}
-	head(b, "key", "API", "versions")
+	docpage.Head(b, "key", "API", "versions")
 	for _, api := range response.ApiKeys {
-		row(b, strconv.Itoa(int(api.ApiKey)), kmsg.NameForKey(api.ApiKey), fmt.Sprintf("%d–%d", api.MinVersion, api.MaxVersion))
+		docpage.Row(b, strconv.Itoa(int(api.ApiKey)), kmsg.NameForKey(api.ApiKey), fmt.Sprintf("%d–%d", api.MinVersion, api.MaxVersion))
 	}
 	return b.String()
 }

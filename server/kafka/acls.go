@@ -63,7 +63,7 @@ func createACLs(r *request, in *kmsg.CreateACLsRequest) kmsg.Response {
 	var rows []access.Row
 	rejections := make([]error, len(in.Creations))
 	for i := range in.Creations {
-		a := aclOf(&in.Creations[i])
+		a := ACLOf(&in.Creations[i])
 		if rejections[i] = a.CheckStorable(); rejections[i] == nil {
 			rows = append(rows, access.ACLRow(a, false))
 		}
@@ -80,7 +80,8 @@ func createACLs(r *request, in *kmsg.CreateACLsRequest) kmsg.Response {
 	return out
 }
 
-func aclOf(c *kmsg.CreateACLsRequestCreation) *access.ACL {
+// ACLOf returns the ACL that a request creates.
+func ACLOf(c *kmsg.CreateACLsRequestCreation) *access.ACL {
 	return &access.ACL{
 		Resource: access.ResourceType(c.ResourceType), Pattern: access.PatternType(c.ResourcePatternType), Name: c.ResourceName,
 		Principal: access.Principal(c.Principal), Host: c.Host, Operation: access.Operation(c.Operation), Permission: access.Permission(c.PermissionType),

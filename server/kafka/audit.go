@@ -364,7 +364,7 @@ func createdACLs(_ *request, in *kmsg.CreateACLsRequest, out *kmsg.CreateACLsRes
 	}
 	var changes []access.Change
 	for i := range in.Creations {
-		changes = append(changes, changedACL(access.Create, aclOf(&in.Creations[i]), results.of(i)))
+		changes = append(changes, changedACL(access.Create, ACLOf(&in.Creations[i]), results.of(i)))
 	}
 	return changes
 }

@@ -16,8 +16,6 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/server/meta"
-	"github.com/stela-db/stela/server/registry"
 )
 
 // TestNames checks the names of the previous release that users may have in their programs, scripts, dashboards and
@@ -53,9 +51,7 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	}
 	names = append(names, scriptOptions(t, filepath.Join(programs, "stela"))...)
 	names = append(names, literals(t, tree, "services", "service-flag", regexp.MustCompile(`(?:flags\.\w+|[fF]lag)\((?:[^",]+, )*"([a-z][a-z-]*)", `))...)
-	for _, key := range slices.Concat(meta.TopicKeys(), meta.BrokerKeys(), meta.GroupKeys()) {
-		names = append(names, "config "+key.Name)
-	}
+	names = append(names, configs(t, tree)...)
 	names = append(names, literals(t, tree, "services", "route", regexp.MustCompile(`Handle\(http\.Method(\w+), "([^"]+)"`))...)
 	for _, folder := range []string{"server", "services", "internal/metrics", "internal/schemas"} {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
@@ -63,8 +59,8 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	names = append(names, routes(t, filepath.Join(tree, "server/gateway/openapi.yaml"))...)
 	names = append(names, clientNames(t, "python", filepath.Join(tree, "client/python/test/api.txt"), `^([\w.]+)$`)...)
 	names = append(names, clientNames(t, "java", filepath.Join(tree, "client/java/src/test/api.txt"), `([\w.]+)(?:\(.*)?$`)...)
-	for _, route := range registry.Routes() {
-		names = append(names, "route "+strings.ToLower(route.Method)+" "+registry.Path+strings.ReplaceAll(route.Path, "+}", "}"))
+	for _, route := range readLines(t, filepath.Join(tree, "server/registry/testdata/routes.txt")) {
+		names = append(names, "route "+route)
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -202,6 +198,28 @@ func scriptOptions(t *testing.T, stela string) (names []string) {
 	for _, script := range find(`(?m)^kafka-\S+`, "kafka-scripts", "list") {
 		for _, option := range find(`(?m)^ {1,4}(--[\w.-]+)`, script[0], "--help") {
 			names = append(names, "script "+script[0]+" "+option[1])
+		}
+	}
+	return names
+}
+
+// configs returns the names in the first column of the manual's tables of configs, which are generated from the code.
+func configs(t *testing.T, tree string) (names []string) {
+	t.Helper()
+	quoted := regexp.MustCompile("`([^`]+)`")
+	for _, page := range []string{"configuration.md", "queues.md"} {
+		isListing := false
+		for _, line := range readLines(t, filepath.Join(tree, "docs/reference", page)) {
+			if strings.HasPrefix(line, "<!--") {
+				isListing = strings.Contains(line, " configs")
+			}
+			if !isListing {
+				continue
+			}
+			cell, _, _ := strings.Cut(line, " | ")
+			for _, found := range quoted.FindAllStringSubmatch(cell, -1) {
+				names = append(names, "config "+found[1])
+			}
 		}
 	}
 	return names

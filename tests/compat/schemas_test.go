@@ -11,8 +11,9 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/server/registry"
 )
+
+const registryPath = "/schema-registry"
 
 // TestOldRegistryDuringAnUpgrade replaces the nodes of the old release's directories one by one. All nodes serve the
 // same schemas throughout, and a lookup finds each one's id.
@@ -35,7 +36,7 @@ func TestOldRegistryDuringAnUpgrade(t *testing.T) {
 		}
 		for node := 1; node <= n.Size; node++ {
 			n.Eventually(fmt.Sprint("the schemas of node ", node), func(context.Context) error {
-				got, err := get(n.HTTP(node) + registry.Path + "/schemas")
+				got, err := get(n.HTTP(node) + registryPath + "/schemas")
 				if err == nil && strings.TrimSpace(string(got)) != listed {
 					err = fmt.Errorf("got %s, want %s", got, listed)
 				}
@@ -101,7 +102,7 @@ func (n *nodes) describeSchemas() []string {
 func (n *nodes) askRegistry(method, path, body string) (response string) {
 	n.t.Helper()
 	n.Eventually(method+" "+path, func(ctx context.Context) error {
-		got, err := n.ask(ctx, method, registry.Path+path, body)
+		got, err := n.ask(ctx, method, registryPath+path, body)
 		var ok bool
 		if response, ok = strings.CutPrefix(got, "200 OK "); err == nil && !ok {
 			err = fmt.Errorf("got %s", got)

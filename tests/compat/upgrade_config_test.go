@@ -12,7 +12,6 @@ import (
 
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // An active controller of 0.5.0 stores any unknown broker config, so the new nodes and the new command must refuse it.
@@ -37,7 +36,7 @@ func TestNewBrokerConfigWaitsForOldNodes(t *testing.T) {
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeBroker,
-		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: meta.KeyLeaderRacks, Value: new("east")}},
+		Configs:      []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "leader.racks", Value: new("east")}},
 	}}
 	response, err := request.RequestWith(t.Context(), n.franz().Broker(3))
 	must(t, "alter the configs", err)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server"
 )
 
 // TestRollingUpgrade upgrades a cluster node by node under load, and downgrades the second node once in between. No
@@ -100,7 +100,7 @@ func (l *load) upgrade(old string, oldLevel int, mixed func()) {
 	l.replace(3, built)
 	n.Eventually("feature level", func(context.Context) error {
 		for node := 1; node <= n.Size; node++ {
-			if level, err := n.level(node); level != int(meta.NewestLevel) || err != nil {
+			if level, err := n.level(node); level != int(server.FeatureLevel) || err != nil {
 				return errors.Join(fmt.Errorf("node %d is at level %d", node, level), err)
 			}
 		}

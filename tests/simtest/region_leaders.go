@@ -11,8 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/stela-db/stela/server/meta"
 )
 
 // withCalmRegions names the scenario in which a cluster with regions has an hour without faults.
@@ -55,7 +53,7 @@ func (r *run) pinLeaders(ctx context.Context, region string) error {
 	defer cancel()
 	return r.work.withKafka(func(c *kgo.Client) error {
 		return retry(ctx, func() error {
-			altered, err := kadm.NewClient(c).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: meta.KeyLeaderRacks, Value: &region}})
+			altered, err := kadm.NewClient(c).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "leader.racks", Value: &region}})
 			if err == nil && altered[0].Err != nil {
 				err = fmt.Errorf("set leader.racks: %w: %s", altered[0].Err, altered[0].ErrMessage)
 			}

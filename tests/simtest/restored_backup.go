@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/recovery"
 )
 
 // backupProducers is how many producers write transactions while a backup is taken.
@@ -113,8 +112,8 @@ func (c *Cluster) checkRestored(history *History, ids []string, found *server.Re
 		if len(got) == 0 || len(got) == len(t.partitions) {
 			continue
 		}
-		part := recovery.Part{Topic: transferTopic, Partition: int32(got[0]), First: final.transferOffsets[transferCopy{got[0], value}]}
-		if !slices.ContainsFunc(found.Transactions, func(t recovery.Transaction) bool { return t.Torn && slices.Contains(t.Present, part) }) {
+		part := server.TransactionPart{Topic: transferTopic, Partition: int32(got[0]), First: final.transferOffsets[transferCopy{got[0], value}]}
+		if !slices.ContainsFunc(found.Transactions, func(t server.RecoveredTransaction) bool { return t.Torn && slices.Contains(t.Present, part) }) {
 			return fmt.Errorf("transaction %s is in partitions %v of %v, and is not listed as torn", value, got, t.partitions)
 		}
 	}

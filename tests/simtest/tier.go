@@ -11,13 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -36,7 +33,7 @@ const (
 // useTier gives the nodes an empty tier. It must be called before the first Boot and NewWorkload.
 func (c *Cluster) useTier(seed uint64) {
 	c.tier = newObjectStore(^seed)
-	c.tierConfigs = map[string]string{meta.KeyRemoteStorage: "true", meta.KeyLocalMs: "0", "segment.ms": "1"}
+	c.tierConfigs = map[string]string{"remote.storage.enable": "true", "local.retention.ms": "0", "segment.ms": "1"}
 }
 
 // tierOf returns the configuration of a client's store, which may be nil.
@@ -101,7 +98,7 @@ func (r *run) useTier() *tiering {
 	r.cluster.useTier(r.Seed)
 	r.cluster.tier.grace = time.Duration(r.Seed%2) * markInterval
 	maps.Copy(r.cluster.tierConfigs, map[string]string{
-		meta.KeyLocalMs: []string{"0", "3000", "60000"}[t.random.IntN(3)], "segment.bytes": "4096", "segment.ms": "300000",
+		"local.retention.ms": []string{"0", "3000", "60000"}[t.random.IntN(3)], "segment.bytes": "4096", "segment.ms": "300000",
 	})
 	if r.Seed%4 == 1 { // Records may stay local for long enough to be gathered, also while they are due.
 		r.cluster.tierConfigs["segment.ms"] = "1200000"
@@ -178,15 +175,16 @@ func (c *Cluster) findOrphans(before *objectStore) ([]string, error) {
 	objects, named := c.tier.copy().objects, map[string]bool{}
 	maps.Copy(objects, before.objects)
 	for _, m := range c.machines {
-		err := c.eachSlice(m, func(key string, s *layout.Slice) error {
-			named[key] = true
-			if err := tier.Check(s, objects[key]); err != nil {
-				return fmt.Errorf("LOST: node %d needs the object %s: %w", m.id, key, err)
-			}
-			return nil
-		})
+		needed, err := c.neededObjects(m)
 		if err != nil {
 			return nil, err
+		}
+		for _, object := range needed {
+			key := object.Key()
+			named[key] = true
+			if err := tier.Check(&object.Slice, objects[key]); err != nil {
+				return nil, fmt.Errorf("LOST: node %d needs the object %s: %w", m.id, key, err)
+			}
 		}
 	}
 	if len(named) == 0 {
@@ -195,16 +193,14 @@ func (c *Cluster) findOrphans(before *objectStore) ([]string, error) {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(objects)), func(key string) bool { return named[key] || !isSlice(key) }), nil
 }
 
-func (c *Cluster) eachSlice(m *machine, visit func(key string, s *layout.Slice) error) error {
+func (c *Cluster) neededObjects(m *machine) ([]tier.Object, error) {
 	fs := m.disk.StartProcess()
 	db, err := index.Open(index.Config{FS: fs, Dir: fs.PathJoin(dataFolder, "index")})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for i := range record.Shard(c.shards + c.addedShards) {
-		err = errors.Join(err, layout.EachSlice(db, i+1, []byte{kinds.RowSlice}, func(s *layout.Slice) error { return visit(tier.Key(i+1, s), s) }))
-	}
-	return errors.Join(err, db.Close())
+	objects, err := tier.Objects(db, 1, record.Shard(c.shards+c.addedShards))
+	return objects, errors.Join(err, db.Close())
 }
 
 func isSlice(key string) bool { return strings.HasPrefix(key, "shard-") }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/server/meta"
 )
 
 const (
@@ -34,7 +33,7 @@ type archivedEvent struct {
 func (w *Workload) newArchive(ctx context.Context) (*archive, error) {
 	c := w.stela()
 	defer c.Close()
-	configs := map[string]string{"eventstore.enable": "true", meta.KeyLocalMs: fmt.Sprint(archivedAfter.Milliseconds()), "segment.ms": "1"}
+	configs := map[string]string{"eventstore.enable": "true", "local.retention.ms": fmt.Sprint(archivedAfter.Milliseconds()), "segment.ms": "1"}
 	return &archive{work: w}, c.CreateTopics(ctx, client.Topic{Name: archiveTopic, Partitions: 1, Configs: w.tiered(configs)})
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/meta"
 )
 
 const (
@@ -71,7 +70,7 @@ func (w *Workload) overfill(ctx context.Context, records uint64) error {
 	c := w.stela()
 	defer c.Close()
 	if err := c.CreateTopics(ctx, client.Topic{Name: workTopic, Partitions: 1},
-		client.Topic{Name: archiveTopic, Partitions: 1, Configs: map[string]string{meta.KeyRemoteStorage: "true"}}); err != nil {
+		client.Topic{Name: archiveTopic, Partitions: 1, Configs: map[string]string{"remote.storage.enable": "true"}}); err != nil {
 		return err
 	}
 	return w.withKafka(func(k *kgo.Client) error {

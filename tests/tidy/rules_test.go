@@ -134,7 +134,7 @@ var homes = map[string][]string{
 	"github.com/cespare/xxhash/v2":            {"server/streams", "services/framework"},
 	"github.com/klauspost/compress":           {"log/record"},
 	"github.com/pierrec/lz4/v4":               {"log/record"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"server/kafka", "client", "cmd", "bench", "internal/link", "internal/placed", "tests/simtest"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"server", "client", "cmd", "bench", "internal/link", "internal/placed", "tests/simtest"},
 	"github.com/twmb/franz-go/pkg/kbin":       {"client"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"server/kafka", "client", "cmd", "bench", "internal/election", "internal/link", "internal/placed", "tests/simtest"},
 	"github.com/twmb/franz-go/pkg/kgo":        {"client", "cmd", "bench", "internal/election", "internal/link", "internal/placed", "tests/simtest"},

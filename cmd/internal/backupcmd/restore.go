@@ -14,7 +14,6 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/backup"
 )
 
@@ -35,7 +34,7 @@ type restoreReport struct {
 	TakeOver      bool   `json:"takeOver"`
 	Access        string `json:"access"`
 
-	Revocations []access.Revocation `json:"revocations"` // after the point
+	Revocations []server.Revocation `json:"revocations"` // after the point
 	WithRevoked bool                `json:"withRevoked"` // They were not repeated.
 }
 
@@ -122,7 +121,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
 		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: describeAccess(restored, config.WithRevoked),
-		Revocations: append([]access.Revocation{}, restored.Revocations...), WithRevoked: config.WithRevoked,
+		Revocations: append([]server.Revocation{}, restored.Revocations...), WithRevoked: config.WithRevoked,
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)

@@ -22,6 +22,14 @@ type ACL struct {
 	Permission      kmsg.ACLPermissionType
 }
 
+// Creation returns the ACL as a part of a request.
+func (a ACL) Creation() kmsg.CreateACLsRequestCreation {
+	return kmsg.CreateACLsRequestCreation{
+		ResourceType: a.Kind, ResourceName: a.Name, ResourcePatternType: a.Pattern,
+		Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission,
+	}
+}
+
 // An ACLFilter selects ACLs. A nil field matches everything.
 type ACLFilter = kmsg.DeleteACLsRequestFilter
 
@@ -41,10 +49,7 @@ func (r ACLResource) Filter() ACLFilter {
 func CreateACLs(ctx context.Context, cl *kgo.Client, acls []ACL) (outcomes []error, err error) {
 	request := kmsg.NewPtrCreateACLsRequest()
 	for _, a := range acls {
-		request.Creations = append(request.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType: a.Kind, ResourceName: a.Name, ResourcePatternType: a.Pattern,
-			Principal: a.Principal, Host: a.Host, Operation: a.Operation, PermissionType: a.Permission,
-		})
+		request.Creations = append(request.Creations, a.Creation())
 	}
 	response, err := request.RequestWith(ctx, cl)
 	if err != nil {

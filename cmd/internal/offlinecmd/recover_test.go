@@ -11,7 +11,6 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/recovery"
 )
 
 func TestRecoverReportNamesDamage(t *testing.T) {
@@ -40,11 +39,11 @@ func TestRecoverReportAdmitsUnlistedLosses(t *testing.T) {
 }
 
 func TestRecoverListsTransactions(t *testing.T) {
-	report := newRecoverReport("d", &server.Recovery{UnknownPartitions: 2, Transactions: []recovery.Transaction{
-		{ProducerID: 3, Present: []recovery.Part{{Topic: "t", First: 0}}},
+	report := newRecoverReport("d", &server.Recovery{UnknownPartitions: 2, Transactions: []server.RecoveredTransaction{
+		{ProducerID: 3, Present: []server.TransactionPart{{Topic: "t", First: 0}}},
 		{
 			ID: "copy", ProducerID: 4, Committed: true, Torn: true, PartsUnknown: true,
-			Present: []recovery.Part{{Topic: "t", Partition: 1, First: 7}}, Incomplete: []recovery.Part{{Topic: "t", First: -1}, {Group: "g", First: -1}},
+			Present: []server.TransactionPart{{Topic: "t", Partition: 1, First: 7}}, Incomplete: []server.TransactionPart{{Topic: "t", First: -1}, {Group: "g", First: -1}},
 		},
 	}}, false)
 	var out strings.Builder

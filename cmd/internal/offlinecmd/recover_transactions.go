@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server"
 )
 
 // A recoverTransaction is a transaction that a recovery ends or finds torn.
@@ -27,7 +27,7 @@ type recoverPart struct {
 	Group     string `json:"group,omitempty"`
 }
 
-func newRecoverTransaction(t *recovery.Transaction) recoverTransaction {
+func newRecoverTransaction(t *server.RecoveredTransaction) recoverTransaction {
 	outcome := "aborted"
 	if t.Torn {
 		outcome = "torn"
@@ -37,7 +37,7 @@ func newRecoverTransaction(t *recovery.Transaction) recoverTransaction {
 	return recoverTransaction{t.ID, t.ProducerID, outcome, newRecoverParts(t.Present), newRecoverParts(t.Incomplete), t.PartsUnknown}
 }
 
-func newRecoverParts(parts []recovery.Part) []recoverPart {
+func newRecoverParts(parts []server.TransactionPart) []recoverPart {
 	all := make([]recoverPart, len(parts))
 	for i, p := range parts {
 		all[i] = recoverPart{Topic: p.Topic, Group: p.Group}

@@ -21,7 +21,6 @@ import (
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -256,7 +255,7 @@ func (r *salvageReport) tables() []*command.Table {
 		if topics.Add(t.Topic, t.Records, t.File); t.Whole {
 			head.Add("whole topic", t.Topic+" was created after the cut, or the new cluster has deleted it")
 		}
-		if t.Topic == access.AuditTopic {
+		if t.Topic == server.AuditTopic {
 			head.Add("audit log", t.File+" cannot be imported; read it for the changes of users, ACLs and configs that you have to repeat")
 		}
 		if t.Topic == schemas.Topic {

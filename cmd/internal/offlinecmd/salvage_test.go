@@ -24,7 +24,6 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/access"
 )
 
 // A failover has the home nodes 1 and 2 and the standby 3, on disks and a network in memory.
@@ -324,7 +323,7 @@ func TestSalvageAfterMistakenTakeOver(t *testing.T) {
 }
 
 func TestSalvageAdvisesNoImportOfTheAuditLog(t *testing.T) {
-	report := salvageReport{Topics: []salvagedTopic{{Topic: access.AuditTopic, Records: 1, File: "lost/audit"}}}
+	report := salvageReport{Topics: []salvagedTopic{{Topic: server.AuditTopic, Records: 1, File: "lost/audit"}}}
 	if text := fmt.Sprint(*report.tables()[0]); !strings.Contains(text, "lost/audit cannot be imported") {
 		t.Errorf("the report is %s", text)
 	}

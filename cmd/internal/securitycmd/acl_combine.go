@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server"
 )
 
 // combineACLs returns a copy of acl for each resource, operation and host. It leaves out combinations
@@ -21,26 +21,17 @@ func combineACLs(acl command.ACL, resources []command.ACLResource, operations []
 			}
 		}
 	}
-	valid := slices.DeleteFunc(slices.Clone(all), func(a command.ACL) bool { return checkACL(a) != nil })
+	valid := slices.DeleteFunc(slices.Clone(all), func(a command.ACL) bool { return server.CheckACL(a.Creation()) != nil })
 	used := map[any]bool{}
 	for _, a := range valid {
 		used[a.ACLResource], used[a.Operation], used[a.Host] = true, true, true
 	}
 	for _, a := range all {
 		if !used[a.ACLResource] || !used[a.Operation] || !used[a.Host] {
-			return nil, command.WithHint(aclError(a, checkACL(a)), "no ACL was created")
+			return nil, command.WithHint(aclError(a, server.CheckACL(a.Creation())), "no ACL was created")
 		}
 	}
 	return valid, nil
-}
-
-// checkACL rejects an ACL that no request could match. Like Kafka, a node would store it.
-func checkACL(a command.ACL) error {
-	acl := access.ACL{
-		Resource: access.ResourceType(a.Kind), Pattern: access.PatternType(a.Pattern), Name: a.Name,
-		Principal: access.Principal(a.Principal), Host: a.Host, Operation: access.Operation(a.Operation), Permission: access.Permission(a.Permission),
-	}
-	return acl.Check()
 }
 
 func aclError(a command.ACL, err error) error {

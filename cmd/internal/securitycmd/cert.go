@@ -15,12 +15,12 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server"
 )
 
 const (
 	// Administrator is the user that may do everything by default.
-	Administrator = access.Administrator
+	Administrator = server.Administrator
 	// RenewBefore is how long before its end a certificate is renewed at a start.
 	RenewBefore = 30 * 24 * time.Hour
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"hash/crc32"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/recordline"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // A crcFit finds the numbers of partitions with which librdkafka's default partitioner would have put all keys
@@ -39,7 +39,7 @@ func (j *job) keepsPartitions() bool {
 // partitionOf keeps the choice of the original producer where it can, since not all hash keys alike.
 func (j *job) partitionOf(r *recordline.Record) int32 {
 	if r.Key != nil && (j.isEventStore || r.Partition < 0 || r.IsCopy() && !j.keepsPartitions()) {
-		return streams.PartitionFor(r.Key, int(j.target.Partitions))
+		return client.PartitionOf(string(r.Key), j.target.Partitions)
 	}
 	return max(r.Partition, 0) % j.target.Partitions
 }
@@ -52,7 +52,7 @@ func (j *job) followTarget(ctx context.Context) error {
 	}
 	unhashed, partitions := errors.New("a key is not hashed"), j.target.Partitions
 	checkHashed := func(r *recordline.Record) error {
-		if r.Key != nil && r.Partition != streams.PartitionFor(r.Key, int(partitions)) {
+		if r.Key != nil && r.Partition != client.PartitionOf(string(r.Key), partitions) {
 			return unhashed
 		}
 		return nil

@@ -16,7 +16,6 @@ import (
 	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -61,7 +60,7 @@ func checkPartitions(t *testing.T, c *Cluster, topic string, turns []int32) {
 	}
 	got, want := make([]int32, 12), make([]int32, 12)
 	for i := range want {
-		if got[i], want[i] = -1, streams.PartitionFor(fmt.Append(nil, i), len(ends[topic])); turns != nil {
+		if got[i], want[i] = -1, client.PartitionOf(fmt.Sprint(i), int32(len(ends[topic]))); turns != nil {
 			want[i] = turns[i%len(turns)]
 		}
 	}

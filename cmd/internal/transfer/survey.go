@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // A survey is what the first pass over a source has found.
@@ -99,7 +99,7 @@ func (s *survey) add(r *recordline.Record) {
 	s.all.add(r, r.Partition)
 	s.untimed = s.untimed || r.Untimed
 	s.unplaced = s.unplaced || s.topic == nil || !r.IsCopy() || r.Topic != "" || r.Partition < 0 || r.Partition >= s.topic.Partitions
-	s.unhashed = s.unhashed || s.topic == nil || r.Key != nil && streams.PartitionFor(r.Key, int(s.topic.Partitions)) != r.Partition
+	s.unhashed = s.unhashed || s.topic == nil || r.Key != nil && client.PartitionOf(string(r.Key), s.topic.Partitions) != r.Partition
 	if !r.IsCopy() {
 		s.highest = max(s.highest, r.Partition)
 		return
