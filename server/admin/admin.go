@@ -3,7 +3,7 @@
 //
 // Kafka's clients ask each coordinator themselves. An HTTP client talks to one node, so this package
 // asks the other nodes for it. It checks no permissions; the front end does. Its errors wrap those of
-// server/apierr and server/group, and all methods may be called concurrently.
+// internal/apierr and server/group, and all methods may be called concurrently.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package admin
@@ -15,9 +15,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
 )

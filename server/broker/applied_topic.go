@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"

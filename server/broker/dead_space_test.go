@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // Two topics are written in turns, so every segment has records of both.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/rpc"

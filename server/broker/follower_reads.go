@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // verifyLeadership returns nil when, after the call began, this node still led in that generation, else ErrNotLeader. A

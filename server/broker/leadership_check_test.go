@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // TestIsolatedLeader isolates a leader: its answer about the end of a partition would send consumers back that have read on

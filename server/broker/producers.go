@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/producers"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // An error makes a consumer refresh its metadata, and a redirect tells it where to fetch. Most clients

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // A repartitioner takes batches whose keys belong to other partitions than their producer chose, and appends their

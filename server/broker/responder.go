@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // runResponder answers what was proposed, in order, until the sequencer has ended.

@@ -4,11 +4,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/coordinator"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/producers"

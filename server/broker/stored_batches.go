@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // read returns a run's batches. The caller releases the frame, which is nil with an error.

@@ -29,11 +29,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/meta"
 )

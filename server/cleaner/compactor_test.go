@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
 func TestDeletingATopicDuringARoundIsNoError(t *testing.T) {

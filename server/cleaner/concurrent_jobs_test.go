@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
 // overLimit returns a partition with 20 updates of one key and then 10 other keys, 1 kB each, of

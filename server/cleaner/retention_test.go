@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // TestRetention applies retention to ten batches of 1,000 bytes that are 10 to 1 minutes old.

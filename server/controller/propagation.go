@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // propagationTimeout bounds the wait for the other nodes after a change: one that hangs must not hold up the rest for long.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -19,11 +19,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"

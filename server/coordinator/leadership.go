@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/group"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/streams"

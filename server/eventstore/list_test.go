@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 )
 

@@ -6,7 +6,7 @@
 // Partition interface, which server/broker implements.
 //
 // A read reflects every append that was acknowledged before it began. All methods may be called
-// concurrently, and their errors wrap those of server/apierr.
+// concurrently, and their errors wrap those of internal/apierr.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package eventstore
@@ -17,11 +17,11 @@ import (
 	"iter"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
 // Every error of the broker and the metadata has a response.

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/subscription"

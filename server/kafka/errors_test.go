@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
 )
@@ -63,8 +63,8 @@ func TestEveryErrorHasACode(t *testing.T) {
 		}
 		return true
 	})
-	for _, folder := range []string{"apierr", "group", "meta"} {
-		names := declared(t, filepath.Join("..", folder))
+	for _, path := range []string{"internal/apierr", "server/group", "server/meta"} {
+		folder, names := filepath.Base(path), declared(t, filepath.Join("../..", path))
 		if len(names) < 5 {
 			t.Errorf("%s declares %d errors", folder, len(names))
 		}

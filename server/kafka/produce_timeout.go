@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
 const (

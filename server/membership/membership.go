@@ -5,7 +5,7 @@
 // can be repeated, so no change is lost or stuck when a node crashes.
 //
 // The package checks no permissions. All methods may be called concurrently. Errors match
-// members.ErrRefused if the change is unsafe, and otherwise wrap those of server/apierr.
+// members.ErrRefused if the change is unsafe, and otherwise wrap those of internal/apierr.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package membership
@@ -18,10 +18,10 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/controller"
 	"github.com/stela-db/stela/server/meta"
 )

@@ -7,7 +7,7 @@
 // Promise. A batch of the last five is answered with its first offset, and a gap in the sequence is an error, until the producer
 // was idle for so long that it is forgotten.
 //
-// A Table and its states are for one goroutine at a time. Refusals wrap errors of server/apierr.
+// A Table and its states are for one goroutine at a time. Refusals wrap errors of internal/apierr.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package producers
@@ -17,9 +17,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // maxBatches is how many batches of a producer are remembered: an idempotent producer has at most five requests under way.

@@ -5,8 +5,8 @@ import (
 	"math"
 	"testing"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 func TestLastSequenceWraps(t *testing.T) {

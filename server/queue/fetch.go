@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 )

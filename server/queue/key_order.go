@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 )

@@ -13,11 +13,11 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // A memoryLog is a topic that several registries can share.

@@ -2,7 +2,7 @@
 // of a partition. Package replication carries the bytes, and internal/kinds numbers the calls.
 //
 // A message is a sequence of varints and length-prefixed byte strings. A response starts with a
-// status byte, so that the errors of server/apierr keep their identity across nodes. Nodes of
+// status byte, so that the errors of internal/apierr keep their identity across nodes. Nodes of
 // different releases exchange these messages: never change a released encoding.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
@@ -13,9 +13,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/replication/transport"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // MaxBytes bounds a message. It leaves room for the transport's own header.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/streams"
 )

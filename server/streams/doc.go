@@ -12,7 +12,7 @@
 // because stream processors give each of their outputs the id of its input.
 //
 // The package decides only: it proposes nothing, and knows neither who leads nor who asks. Sequencer and Heads are for one
-// goroutine each. Errors wrap those of server/apierr.
+// goroutine each. Errors wrap those of internal/apierr.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package streams

@@ -7,8 +7,8 @@ import (
 	"hash/maphash"
 	"slices"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // A batch of a Kafka producer may hold events of many callers, some of which were stored before as part of another batch.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // A ConditionError says that an event matches the condition of an append. It wraps

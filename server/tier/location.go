@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/rpc"
 )
 

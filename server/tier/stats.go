@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // Stats describe a node's work with the tier.

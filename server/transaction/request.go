@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
-// Errors of these requests tell clients what to do next, see server/apierr. Whatever failed with ErrNotCoordinator,
+// Errors of these requests tell clients what to do next, see internal/apierr. Whatever failed with ErrNotCoordinator,
 // ErrCoordinatorNotAvailable or ErrConcurrentTransactions may be sent again.
 
 // InitProducer gives a transactional id to a producer, and returns the id and epoch to use. A producer that has used it before names

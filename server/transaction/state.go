@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/apierr"
 )
 
 // A Phase is how far a transactional id's newest transaction has come.

@@ -171,7 +171,7 @@ func mayImport(pkg, key, inside string) bool {
 	if slices.ContainsFunc(testOnly, func(only string) bool { return within(inside, only) }) {
 		return slices.ContainsFunc(testOnly, func(only string) bool { return within(pkg, only) })
 	}
-	if strings.HasPrefix(inside, "internal/") || within(pkg, "server") && within(inside, "server/internal") {
+	if strings.HasPrefix(inside, "internal/") || within(pkg, "server") && inside == "server/internal/patience" {
 		return true
 	}
 	for _, allowed := range layers[key] {

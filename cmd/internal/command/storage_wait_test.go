@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 )
 
 func TestStorageWaitNamesOnlyRealCauses(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/server/queue"
 )
 

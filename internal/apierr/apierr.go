@@ -3,8 +3,6 @@
 // Each front maps them to the codes of its protocol; the number behind each is Kafka's. Errors that wrap one say
 // more, and their text may be shown to clients. A definite outcome and an unknown one are never mixed up: with
 // ErrNotLeader nothing was done, with ErrTimedOut nobody knows.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package apierr
 
 import (
