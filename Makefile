@@ -41,7 +41,7 @@ SEED ?= 1
 
 # `make test` runs these packages, and these tests of cmd/stela on real processes. Each package costs
 # a few seconds of compiling and linking. Those that wait longest are first.
-CORE_PACKAGES := ./server/kafka ./replication/... ./server/broker ./log/... ./client \
+CORE_PACKAGES := ./server/internal/api/kafka ./replication/... ./server/broker ./log/... ./client \
 	$(addprefix ./server/,meta producers group transaction streams eventstore delivery)
 PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueLife TestReadCommitted TestBackupAndRestoreCommands
 
@@ -118,7 +118,7 @@ test-processes:
 .PHONY: test-product test-peers test-examples
 test-product:
 	@$(SHORT_ENV) $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m \
-		./cmd/stela ./services/framework ./tests/shop ./server/kafka ./tests/compat ./tests/simtest $(PACKAGES)
+		./cmd/stela ./services/framework ./tests/shop ./server/internal/api/kafka ./tests/compat ./tests/simtest $(PACKAGES)
 
 test-peers:
 	@cd bench/peers && $(GOTEST) peers $(TAGS) -short -timeout 10m ./...
@@ -174,7 +174,7 @@ $(WEB)/node_modules: $(WEB)/package-lock.json
 
 .PHONY: lint-web
 lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the pages and their tests (needs Node.js)
-	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/console services/gateway tests/serializers/javascript
+	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/internal/api/console services/gateway tests/serializers/javascript
 	$(WEB)/node_modules/.bin/tsc --project $(WEB)
 
 .PHONY: tidy
@@ -307,7 +307,7 @@ schemas: $(WEB)/node_modules ## test the schema registry of three secured nodes 
 .PHONY: avro
 avro: ## compare the registry's verdicts on 5,000 pairs of Avro schemas with Java's, and look up Java's prints of 5,000 schemas, as a part of `make clients` (needs Java and Maven)
 	@tests/clients/install avro
-	@$(GOTEST) avro $(TAGS) -run 'TestAvroAgreesWithJava|TestAvroSurvivesJava' ./internal/schemas/evolution ./server/registry \
+	@$(GOTEST) avro $(TAGS) -run 'TestAvroAgreesWithJava|TestAvroSurvivesJava' ./internal/schemas/evolution ./server/internal/api/registry \
 		-args -seed $(SEED) -java-avro "$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/avro/lib/*"
 
 .PHONY: cuts

@@ -18,7 +18,7 @@ const (
 	// server has one of them.
 	maxProduceVersion = 12
 	// tagExpected is a tagged field of a partition in a Produce request, with the expected version of the stream. In
-	// the response it has the position of the events. See server/kafka, Produce.
+	// the response it has the position of the events. See server/internal/api/kafka, Produce.
 	tagExpected = 21332
 )
 

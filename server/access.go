@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/kafka"
+	"github.com/stela-db/stela/server/internal/api/kafka"
 )
 
 const (

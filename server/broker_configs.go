@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/kafka"
+	"github.com/stela-db/stela/server/internal/api/kafka"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/internal/api/admin"
 )
 
 func TestExpiryWarnings(t *testing.T) {

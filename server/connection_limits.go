@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/stela-db/stela/server/gateway"
+	"github.com/stela-db/stela/server/internal/api/httpapi"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -19,8 +19,8 @@ type connectionLimits struct{ http, subscribers, kafka int }
 // open a segment. Each kind has its own part, so that none can lock out the others.
 func divideFiles(files int) (l connectionLimits) {
 	left := max(files-ownFiles, files/4)
-	l.http = min(gateway.DefaultConnections, left/4)
-	l.subscribers = min(int(memoryDefault(gateway.DefaultSubscriptions*subscriberBytes, 4)/subscriberBytes), (left-l.http)/2)
+	l.http = min(httpapi.DefaultConnections, left/4)
+	l.subscribers = min(int(memoryDefault(httpapi.DefaultSubscriptions*subscriberBytes, 4)/subscriberBytes), (left-l.http)/2)
 	l.kafka = left - l.http - l.subscribers
 	return l
 }
@@ -28,7 +28,7 @@ func divideFiles(files int) (l connectionLimits) {
 func (s *Server) connectionLimits(files int) connectionLimits {
 	l := divideFiles(files)
 	_, configured := s.config.BrokerConfigs[meta.KeyMaxConnections]
-	if configured && l.kafka < s.config.brokerNumber(meta.KeyMaxConnections) || l.http < gateway.DefaultConnections {
+	if configured && l.kafka < s.config.brokerNumber(meta.KeyMaxConnections) || l.http < httpapi.DefaultConnections {
 		s.logger.Warn("the limit of open files bounds the connections; for more, raise it with ulimit -n or LimitNOFILE",
 			"files", files, "kafka", l.kafka, "http", l.http, "subscribers", l.subscribers)
 	}

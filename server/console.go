@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/console"
+	"github.com/stela-db/stela/server/internal/api/console"
 )
 
 // Console is what a node's web console offers. It does not restrict the HTTP API; ACLs do that.

@@ -39,7 +39,7 @@ func (s *Server) checkDevLevel() error {
 	return nil
 }
 
-// advertiser returns gateway.Config.Advertise.
+// advertiser returns httpapi.Config.Advertise.
 func (s *Server) advertiser() func(host string, port int32) {
 	if !s.config.Dev {
 		return nil

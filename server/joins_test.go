@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/fulldisk"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/internal/api/admin"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -38,7 +38,7 @@ func partOf(limit, bytes, parts int64) int64 {
 // pooledBufferBytes is how much free frame memory a node keeps for reuse.
 func pooledBufferBytes() int64 { return memoryDefault(32<<20, 16) }
 
-// httpBytesInFlight is gateway.Config.MaxBytesInFlight. Two of the largest bodies always fit.
+// httpBytesInFlight is httpapi.Config.MaxBytesInFlight. Two of the largest bodies always fit.
 func httpBytesInFlight() int { return int(max(8<<20, memoryDefault(64<<20, 16))) }
 
 // spareLimit returns log.Config.SpareLimit for the system whose files are in root.

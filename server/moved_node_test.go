@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/internal/api/admin"
 )
 
 // The other nodes keep the earlier address in their --peers, also when they restart.

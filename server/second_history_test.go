@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/internal/api/admin"
 )
 
 func newGrown(t *testing.T) *trio {

@@ -29,15 +29,15 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
-	"github.com/stela-db/stela/server/gateway"
-	"github.com/stela-db/stela/server/kafka"
+	"github.com/stela-db/stela/server/internal/api/admin"
+	"github.com/stela-db/stela/server/internal/api/httpapi"
+	"github.com/stela-db/stela/server/internal/api/kafka"
+	"github.com/stela-db/stela/server/internal/api/registry"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
-	"github.com/stela-db/stela/server/registry"
 )
 
 // segmentReserve is the part of a segment that the largest batch leaves free: for headers, and for the commands beside it.
@@ -61,7 +61,7 @@ type Server struct {
 	archiver     *backup.Archiver // nil without a continuous backup
 	queues       *queue.Service
 	kafka        *kafka.Server
-	gateway      *gateway.Server
+	http         *httpapi.Server
 	addresses    Addresses
 
 	certificates *certs.Certificates // nil without TLS
@@ -394,21 +394,21 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	}
 	decoding := schemas.New(source, s.registry)
 	s.addCloser("schema registry", func() error { decoding.Close(); return nil })
-	s.gateway, err = gateway.New(gateway.Config{
+	s.http, err = httpapi.New(httpapi.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
 		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Advertise: s.advertiser(), Extend: s.config.Console.mount(),
 		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
-		Schemas: decoding, Registry: builtIn, RequestTimeout: s.replication.Stretch(gateway.DefaultRequestTimeout),
+		Schemas: decoding, Registry: builtIn, RequestTimeout: s.replication.Stretch(httpapi.DefaultRequestTimeout),
 	})
 	if err != nil {
 		return err
 	}
-	s.addCloser("http front", s.gateway.Close)
+	s.addCloser("http front", s.http.Close)
 	s.addCloser("access control", control.Close)
 	s.addCloser("last backup point", s.finishBackup)
 	s.serve("kafka front", s.kafka.Serve)
-	s.serve("http front", s.gateway.Serve)
+	s.serve("http front", s.http.Serve)
 	return nil
 }
 

@@ -78,15 +78,15 @@ const (
 	CallAppendRecords uint8 = 26
 	// CallAppendSchemas forwards a conditional batch of the schema registry to its topic's leader (server/broker).
 	CallAppendSchemas uint8 = 98
-	// CallInspectGroups asks a shard's leader for its groups and their offsets (server/admin).
+	// CallInspectGroups asks a shard's leader for its groups and their offsets (server/internal/api/admin).
 	CallInspectGroups uint8 = 27
-	// CallSetOffsets asks a group's coordinator to store offsets for an operator (server/admin).
+	// CallSetOffsets asks a group's coordinator to store offsets for an operator (server/internal/api/admin).
 	CallSetOffsets uint8 = 28
-	// CallDeleteGroup asks a group's coordinator to delete the group (server/admin).
+	// CallDeleteGroup asks a group's coordinator to delete the group (server/internal/api/admin).
 	CallDeleteGroup uint8 = 29
-	// CallOpenTransactions asks a shard's leader for its open transactions (server/admin).
+	// CallOpenTransactions asks a shard's leader for its open transactions (server/internal/api/admin).
 	CallOpenTransactions uint8 = 30
-	// CallNodeReport asks a node for its readiness, disk space and traffic (server/admin).
+	// CallNodeReport asks a node for its readiness, disk space and traffic (server/internal/api/admin).
 	CallNodeReport uint8 = 31
 
 	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/queue).

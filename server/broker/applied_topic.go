@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"

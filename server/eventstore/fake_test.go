@@ -142,7 +142,7 @@ func (c *fakeCluster) partitionOf(key string) *fakePartition {
 // A fakePartition stores each batch at once. It recognizes repeated event ids like the sequencer: a
 // batch of known events is a duplicate, and one that mixes known and new events is a conflict.
 type fakePartition struct {
-	Partition // Atomic appends and truncations are tested on real nodes, in server/gateway.
+	Partition // Atomic appends and truncations are tested on real nodes, in server/internal/api/httpapi.
 
 	cluster *fakeCluster
 	number  int32

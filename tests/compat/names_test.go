@@ -56,10 +56,10 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	for _, folder := range []string{"server", "services", "internal/metrics", "internal/schemas"} {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
 	}
-	names = append(names, routes(t, filepath.Join(tree, "server/gateway/openapi.yaml"))...)
+	names = append(names, routes(t, filepath.Join(tree, "server/internal/api/httpapi/openapi.yaml"))...)
 	names = append(names, clientNames(t, "python", filepath.Join(tree, "client/python/test/api.txt"), `^([\w.]+)$`)...)
 	names = append(names, clientNames(t, "java", filepath.Join(tree, "client/java/src/test/api.txt"), `([\w.]+)(?:\(.*)?$`)...)
-	for _, route := range readLines(t, filepath.Join(tree, "server/registry/testdata/routes.txt")) {
+	for _, route := range readLines(t, filepath.Join(tree, "server/internal/api/registry/testdata/routes.txt")) {
 		names = append(names, "route "+route)
 	}
 	slices.Sort(names)

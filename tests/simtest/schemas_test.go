@@ -21,19 +21,19 @@ var schemaMutants = []mutant{
 		faults: withSchemas, seeds: 2,
 	},
 	{
-		name: "schemas: a permanent deletion forgets the id", file: "server/registry/delete.go",
+		name: "schemas: a permanent deletion forgets the id", file: "server/internal/api/registry/delete.go",
 		from:   "return append(notes, tombstones...)",
 		to:     "return append(notes[:0], tombstones...)",
 		faults: withSchemas, seeds: 2,
 	},
 	{
-		name: "schemas: the ids go on after a restore", file: "server/registry/ids.go",
+		name: "schemas: the ids go on after a restore", file: "server/internal/api/registry/ids.go",
 		from:   "next += skipAt(fork.ID)",
 		to:     "next += 0 * skipAt(fork.ID)",
 		faults: withSchemas, seeds: 2,
 	},
 	{
-		name: "schemas: two restores skip equally far", file: "server/registry/ids.go",
+		name: "schemas: two restores skip equally far", file: "server/internal/api/registry/ids.go",
 		from:   "return unknownIDs + int64(id)/millisecondsPerID%varying",
 		to:     "return unknownIDs",
 		faults: withSchemas, seeds: 2,

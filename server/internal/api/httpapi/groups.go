@@ -1,0 +1,166 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/api/admin"
+	"github.com/stela-db/stela/server/internal/patience"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// maxTrailingMarkers is the largest lag for which a description checks whether it has any record.
+const maxTrailingMarkers = 8
+
+type (
+	groupHead struct {
+		Name         string `json:"name"`
+		Type         string `json:"type"`
+		ProtocolType string `json:"protocolType"`
+		State        string `json:"state"`
+		DisplayOnly  bool   `json:"displayOnly,omitempty"`
+	}
+	groupSummary struct {
+		groupHead
+		Members *int     `json:"members,omitempty"`
+		Topics  []string `json:"topics,omitempty"`
+		Lag     *int64   `json:"lag,omitempty"`
+		Lags    []int64  `json:"lags,omitempty"`
+		Offsets []int64  `json:"offsets,omitempty"`
+		Ages    []int64  `json:"oldestAgesMs,omitempty"`
+	}
+	groupDetails struct {
+		groupHead
+		Members    []memberBody         `json:"members"`
+		Partitions []groupPartitionBody `json:"partitions"`
+		Operations []string             `json:"operations"`
+	}
+	memberBody struct {
+		ID         string `json:"id"`
+		InstanceID string `json:"instanceId,omitempty"`
+		ClientID   string `json:"clientId"`
+		Host       string `json:"host"`
+	}
+	groupPartitionBody struct {
+		spanBody
+		Offset int64  `json:"offset"`
+		Lag    int64  `json:"lag"`
+		Age    int64  `json:"oldestAgeMs"`
+		Member string `json:"member,omitempty"`
+	}
+	spanBody struct {
+		Topic       string `json:"topic"`
+		Partition   int32  `json:"partition"`
+		FirstOffset int64  `json:"firstOffset"`
+		NextOffset  int64  `json:"nextOffset"`
+	}
+)
+
+func headOf(g *admin.Group) groupHead {
+	return groupHead{g.Name, g.Type, g.ProtocolType, g.State, g.DisplayOnly}
+}
+
+func spanOf(s admin.Span) spanBody {
+	return spanBody{s.Topic, s.Partition, int64(s.First), int64(s.Next)}
+}
+
+// describablePartitions leaves out the topics that the client may not describe.
+func (s *Server) describablePartitions(r *httpserver.Request, g *admin.Group) []admin.GroupPartition {
+	return slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool { return !s.allows(r, access.Describe, topicNamed(p.Topic)) })
+}
+
+// oldestAge returns how many milliseconds the oldest record that a group has not committed is old at least. It
+// returns -1 if there is no such record, and 0 if the age is unknown.
+func (s *Server) oldestAge(ctx context.Context, p *admin.GroupPartition) int64 {
+	if p.Lag() == 0 {
+		return -1
+	}
+	partition, err := s.config.Broker.Partition(p.Topic, p.Partition)
+	if err != nil {
+		return 0
+	}
+	offset, age := max(p.Offset, p.First), int64(0)
+	if bound, err := partition.TimeBound(offset); err == nil && bound > 0 {
+		age = max(0, time.Now().UnixMilli()-bound)
+	}
+	// Many consumers never commit past the markers that end transactions, and have nothing left to read.
+	if p.Lag() <= maxTrailingMarkers {
+		found := false
+		err := partition.Scan(patience.None(ctx), offset, p.Next, func(*subscription.Event) bool {
+			found = true
+			return false
+		})
+		if err == nil && !found {
+			return -1
+		}
+	}
+	return age
+}
+
+// groups lists the groups of all nodes. As in Kafka, Describe on the cluster shows every name and
+// state, but members and offsets need Describe on the group.
+func (s *Server) groups(r *httpserver.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	all, err := s.config.Admin.Groups(r.Context)
+	if err != nil {
+		return err
+	}
+	summaries, seesAll := []groupSummary{}, s.allows(r, access.Describe, access.TheCluster)
+	for i := range all {
+		g := &all[i]
+		summary := groupSummary{groupHead: headOf(g)}
+		if s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}) {
+			summary.Members, summary.Lag = new(len(g.Members)), new(int64)
+			for _, p := range s.describablePartitions(r, g) {
+				summary.Topics = append(summary.Topics, p.Topic)
+				*summary.Lag += p.Lag()
+				summary.Lags = append(summary.Lags, p.Lag())
+				summary.Offsets = append(summary.Offsets, int64(p.Offset))
+				summary.Ages = append(summary.Ages, s.oldestAge(r.Context, &p))
+			}
+			if *summary.Lag == 0 {
+				summary.Lags, summary.Offsets, summary.Ages = nil, nil, nil
+			}
+			summary.Topics = slices.Compact(summary.Topics)
+		} else if !seesAll {
+			continue
+		}
+		summaries = append(summaries, summary)
+	}
+	return respondValue(r, map[string]any{"groups": summaries})
+}
+
+func (s *Server) describeGroup(r *httpserver.Request) error {
+	g, err := s.config.Admin.Group(r.Context, r.Variable("group"))
+	if err = cmp.Or(noQuery(r), err); err != nil {
+		return err
+	}
+	body := groupDetails{groupHead: headOf(&g), Members: []memberBody{}, Partitions: []groupPartitionBody{}, Operations: s.operationsOn(r, groupOf(r))}
+	for _, m := range g.Members {
+		body.Members = append(body.Members, memberBody(m))
+	}
+	for _, p := range s.describablePartitions(r, &g) {
+		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), s.oldestAge(r.Context, &p), p.Member})
+	}
+	return respondValue(r, body)
+}
+
+func (s *Server) deleteGroup(r *httpserver.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	err := s.config.Admin.DeleteGroup(r.Context, r.Variable("group"))
+	if s.recordChange(r, access.Delete, groupOf(r), nil, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}

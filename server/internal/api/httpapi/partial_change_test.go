@@ -1,0 +1,16 @@
+package httpapi
+
+import "testing"
+
+func TestPartialChangeIsNoRejection(t *testing.T) {
+	var s Server
+	for _, status := range []int{400, 404, 409} {
+		err := newProblem(status, "refused", "refused", "no")
+		if before, after := s.isRejection(err), s.isRejection(afterEffect(err)); !before || after {
+			t.Errorf("status %d is a rejection: %t before an effect, %t after one", status, before, after)
+		}
+	}
+	if err := afterEffect(nil); err != nil {
+		t.Errorf("a success became %v", err)
+	}
+}

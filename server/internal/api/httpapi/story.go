@@ -1,0 +1,118 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/history"
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// storyCursorKind starts the cursors of stories.
+const storyCursorKind = "y."
+
+// story returns a page of the records that concern one key or correlation id, from all topics that
+// the client may read.
+func (s *Server) story(r *httpserver.Request) error {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "id", "after", "follow", "limit", "clip")
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	if query["id"] == "" {
+		return badRequest("name a key or a correlation id, as in ?id=order-17")
+	}
+	follow, follows := query["follow"]
+	if follows && follow != "all" && follow != "new" {
+		return badRequest("follow is %q; expected all or new", follow)
+	}
+	limits, err := parsePageLimits(query)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	from, err := s.parseStoryCursor(query["after"])
+	if err != nil {
+		return cursorProblem(err)
+	}
+	if query["after"] != "" && follows != (from.Tail != nil) {
+		return badRequest("pass follow with every page of a story, or with none")
+	}
+	return s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+		revisions := map[string]string{}
+		story := browse.Story{ID: query["id"], Open: func(name string) (browse.Topic, error) {
+			topic, err := s.config.Broker.AppliedRecords(name)
+			if err == nil && revisions[name] == "" {
+				revisions[name], err = s.revisionOf(name)
+			}
+			return topic, err
+		}}
+		for topic := range s.config.Broker.View().Topics() {
+			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
+				story.Topics = append(story.Topics, browse.StoryTopic{
+					Name: topic.Name, ID: base64.RawURLEncoding.EncodeToString(topic.ID[:]),
+					Partitions: len(topic.Partitions), EventStore: topic.Options.EventStore,
+				})
+			}
+		}
+		var page browse.StoryPage
+		var err error
+		if follows {
+			page, err = story.Follow(ctx, from, limits, follow == "new")
+		} else {
+			page, err = story.Read(ctx, from, limits)
+		}
+		if err != nil {
+			return scanResult{}, err
+		}
+		body, err := s.encodeStory(&page, len(story.Topics), revisions)
+		return scanResult{body: body, scanned: page.ScannedBytes}, err
+	})
+}
+
+func (s *Server) encodeStory(page *browse.StoryPage, topics int, revisions map[string]string) ([]byte, error) {
+	b := []byte(`{"records":[`)
+	for i := range page.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendRecord(b, &page.Records[i].Record)
+		topic := page.Records[i].Topic
+		b = append(appendMember(appendMember(b[:len(b)-1], "topic", topic), "revision", revisions[topic]), '}')
+	}
+	b = fmt.Appendf(b, `],"scanned":%d,"topics":%d,"topicsLeft":%d,"partial":%t`, page.Scanned, topics, page.TopicsLeft, page.Next.Partial)
+	if page.Next.Tail != nil {
+		b = fmt.Appendf(b, `,"follow":{"hasStreams":%t,"searched":%t,"topicsBehind":%d,"topicsUnfollowed":%d}`,
+			page.Next.HasStreams(), page.Next.Done(), page.TopicsBehind, page.TopicsUnfollowed)
+	}
+	if !page.Next.Done() || page.Next.Tail != nil {
+		position, err := json.Marshal(page.Next)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errInternal, err)
+		}
+		b = appendMember(b, "next", s.scans.cursors.shorten(storyCursorKind+s.mark(base64.RawURLEncoding.EncodeToString(position))))
+	}
+	return append(b, '}', '\n'), nil
+}
+
+func (s *Server) parseStoryCursor(cursor string) (from browse.StoryPosition, err error) {
+	if cursor == "" {
+		return from, nil
+	}
+	if cursor, err = s.scans.cursors.expand(cursor, storyCursorKind); err != nil {
+		return from, err
+	}
+	cursor, id := history.Cut(cursor)
+	position, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil || json.Unmarshal(position, &from) != nil || !from.Valid() {
+		return from, fmt.Errorf("%w: pass the member next of the previous page", subscription.ErrInvalidCursor)
+	}
+	if id != s.lineage().Present() { // It also stands for the topics that the story has finished.
+		return from, fmt.Errorf("%w: start again without the cursor", history.ErrLost)
+	}
+	return from, nil
+}

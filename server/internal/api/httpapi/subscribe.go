@@ -1,0 +1,179 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"math"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/budget"
+	"github.com/stela-db/stela/internal/history"
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+const (
+	contentEventStream = "text/event-stream"
+	lastEventID        = "Last-Event-ID"
+
+	// flushBytes is the usual size of a flush while a subscriber catches up.
+	flushBytes = 256 << 10
+	// freeFlushBytes is the size up to which a flush takes nothing from the shared memory. When slow
+	// subscribers hold that memory, the others continue with flushes of this size.
+	freeFlushBytes = 16 << 10
+	// A subscriber is stalled if it needs more than stallTimeout to accept stallBytes.
+	stallBytes   = 64 << 10
+	stallTimeout = time.Second
+)
+
+// subscriptions is what the subscribers of a server share.
+type subscriptions struct {
+	scheduler *subscription.Scheduler
+	memory    *budget.Budget // for flushes above freeFlushBytes
+	flushes   *flushes
+	holders   sync.Map // for each *subscriber that holds memory, when its current write began
+	open      *metrics.Gauge
+	events    *metrics.Counter
+	rejected  *metrics.Counter
+}
+
+func newSubscriptions(config *Config) subscriptions {
+	registry, memory := config.Metrics, budget.New(int64(config.MaxBytesInFlight))
+	return subscriptions{
+		scheduler: subscription.NewScheduler(max(2, runtime.GOMAXPROCS(0)/2)),
+		memory:    memory,
+		flushes:   &flushes{memory: memory, seed: maphash.MakeSeed(), byHash: map[uint64]*sharedFlush{}},
+		open:      registry.Gauge("stela_http_subscriptions", "Open subscriptions to topics and streams."),
+		events:    registry.Counter("stela_http_subscription_events_total", "Events sent to subscribers."),
+		rejected:  registry.Counter("stela_http_subscriptions_rejected_total", "Subscriptions rejected because too many were open."),
+	}
+}
+
+// wantsEventStream reports whether a request prefers server-sent events to a page.
+func wantsEventStream(r *httpserver.Request) bool {
+	return r.HTTP.IsGet() && prefersToPage(r.Header("Accept"), func(media string) bool { return media == contentEventStream })
+}
+
+// checkSubscribable rejects the parameters that only a single read can honor.
+func checkSubscribable(r *httpserver.Request) error {
+	for _, name := range []string{"direction", "limit", "until", "minVersion"} {
+		if r.HTTP.QueryArgs().Has(name) {
+			return newProblem(fasthttp.StatusNotAcceptable, "not-acceptable", "not acceptable",
+				"a subscription runs forward and has no end; remove the parameter %s, or do not ask for %s", name, contentEventStream)
+		}
+	}
+	return nil
+}
+
+// subscribeToStream sends the events of one stream as server-sent events.
+func (s *Server) subscribeToStream(r *httpserver.Request) error {
+	if err := checkSubscribable(r); err != nil {
+		return err
+	}
+	query, err := parseFilterQuery(r, "from", "type")
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	key, from := []byte(r.Variable("stream")), int64(0)
+	id, counted := history.Cut(r.Header(lastEventID))
+	switch {
+	case len(key) > broker.MaxKeyBytes:
+		return badRequest("the stream's name has %d bytes, limit %d", len(key), broker.MaxKeyBytes)
+	case id == "-1": // The subscriber has seen an empty stream.
+	case id != "":
+		if from, err = parseVersion(id); err != nil {
+			return badRequest("%s %v", lastEventID, err)
+		}
+		from = min(from, math.MaxInt64-1) + 1
+	case query.Get("from") == "end":
+		from = -1
+	case query.Has("from"):
+		if from, err = parseVersion(query.Get("from")); err != nil {
+			return badRequest("from %v, and not end", err)
+		}
+	}
+	topic, err := s.broker.appliedTopic(r.Variable("topic"))
+	if err != nil {
+		return err
+	}
+	if id == "" {
+		counted = s.historyOf(r)
+	}
+	if err := s.checkVersion(r, counted, string(key), from-1); err != nil {
+		return err
+	}
+	reader, err := subscription.NewStreamReader(topic, key, from, filterOf(ofTypes(query["type"])))
+	if err != nil {
+		return err
+	}
+	return s.subscribe(r, reader)
+}
+
+// subscribe turns the response into server-sent events from a reader.
+func (s *Server) subscribe(r *httpserver.Request, reader subscription.Reader) error {
+	to := &subscriber{server: s, topic: r.Variable("topic"), user: access.Anonymous.Name(), grant: s.grantOf(r, access.Read, topicOf(r))}
+	_, to.oneStream = reader.(*subscription.StreamReader)
+	if to.grant != nil {
+		to.user = to.grant.client.Principal.Name()
+	}
+	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
+		s.subscriptions.open.Add(1)
+		defer s.subscriptions.open.Add(-1)
+		defer to.release()
+		to.out = w
+		if err := s.subscriptions.scheduler.Follow(ctx, reader, to); !errors.Is(err, errSubscriberGone) {
+			_, _ = w.Write(s.problemMessage(s.asProblem(err))) // The connection is closed in any case.
+		}
+	})
+	if err != nil {
+		s.subscriptions.rejected.Add(1)
+		return outOfMemory("too many subscriptions: a node allows %d, and %d from one address; use another node",
+			s.config.MaxSubscriptions, s.config.MaxSubscriptionsPerIP)
+	}
+	header := &r.HTTP.Response.Header
+	header.SetContentType(contentEventStream)
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Accel-Buffering", "no") // Otherwise nginx holds events back.
+	return nil
+}
+
+func (s *Server) asProblem(err error) *problem {
+	if p := (*problem)(nil); errors.As(err, &p) {
+		return p
+	}
+	return s.toProblem(err)
+}
+
+// problemMessage returns the last message of a subscription.
+func (s *Server) problemMessage(p *problem) []byte {
+	return fmt.Appendf(nil, "event: problem\nretry: %d\ndata: %s\n", 1000*max(p.RetryAfter, 1), p.Document())
+}
+
+// keepSubscribersTrying sends the temporary failure of a subscription as a message with status
+// 200. An EventSource reconnects after that, but gives up for good after any other status.
+func (s *Server) keepSubscribersTrying(next httpserver.Handler) httpserver.Handler {
+	return func(r *httpserver.Request) error {
+		err := next(r)
+		if err == nil || !wantsEventStream(r) || r.IsStream() {
+			return err
+		}
+		p := s.asProblem(err)
+		if p.RetryAfter == 0 {
+			return err
+		}
+		r.HTTP.Response.Header.Set("Cache-Control", "no-store")
+		r.HTTP.Success(contentEventStream, s.problemMessage(p))
+		r.HTTP.SetStatusCode(fasthttp.StatusOK)
+		return nil
+	}
+}

@@ -1,0 +1,175 @@
+package httpapi
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+var errSubscriberGone = errors.New("the subscriber has disconnected or stopped reading")
+
+// A subscriber writes the pages of a subscription as server-sent events.
+type subscriber struct {
+	server    *Server
+	out       io.WriteCloser
+	topic     string
+	oneStream bool
+	user      string // whose quotas apply
+	grant     *grant
+
+	unmetered int   // bytes that were sent and not yet counted towards the quota
+	squeezed  bool  // the last page found no memory, so the next has one event
+	wanted    int64 // memory to wait for, because even one event found none
+	held      int64 // memory that is reserved for the next flush
+}
+
+// Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
+// that is free.
+func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscription.Limits, error) {
+	config, memory := &u.server.config, u.server.subscriptions.memory
+	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes}
+	if memory.Available() < int64(config.MaxBytesInFlight/2) {
+		limits.Bytes = freeFlushBytes / 2
+	}
+	sent := u.unmetered
+	u.unmetered = 0
+	if quotas := config.Quotas(); quotas != nil {
+		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
+		overdrawn, wait := config.Meters.Add(&byteRate, float64(sent)) > 0, config.Meters.Add(&share, 100*busy.Seconds())
+		if overdrawn && wait == 0 {
+			wait = config.Meters.Admit(&byteRate, u, 0)
+		}
+		if wait > 0 {
+			_ = sleep.For(ctx, min(wait, subscription.Heartbeat)) // The caller checks the context.
+			return subscription.Limits{}, nil
+		}
+		limits.Bytes = byteRate.AtOnce(limits.Bytes)
+	}
+	if u.squeezed {
+		limits.Events = 1
+	}
+	if u.wanted > u.held {
+		u.server.subscriptions.disconnectStalled()
+		if memory.Acquire(ctx, u.wanted, stallTimeout) != nil {
+			return subscription.Limits{}, ctx.Err() // After a mere timeout, the subscriber is asked again.
+		}
+		u.held, u.wanted = u.wanted, 0
+	}
+	return limits, nil
+}
+
+// Send implements subscription.Subscriber.
+func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, error) {
+	defer u.release()
+	if err := u.server.renew(ctx, u.grant); err != nil {
+		return false, err
+	}
+	flush, count := u.encode(page), len(page.Events)
+	page.Events = nil // Only the flush stays in memory while a slow client reads it.
+	needed := int64(min(len(flush), u.server.config.MaxBytesInFlight))
+	large := count > 0 && needed > freeFlushBytes
+	if large {
+		flushes := u.server.subscriptions.flushes
+		shared := flushes.join(flush, needed, &u.held)
+		if shared == nil {
+			if u.squeezed = true; count == 1 {
+				u.wanted = needed
+			}
+			return false, nil
+		}
+		defer flushes.leave(shared)
+		flush = shared.bytes
+	}
+	u.release()
+	if err := u.write(flush, large); err != nil {
+		return false, errSubscriberGone
+	}
+	if count > 0 {
+		u.squeezed = false
+		u.unmetered += len(flush)
+		u.server.subscriptions.events.Add(int64(count))
+		u.server.counted.SentBytes.Add(int64(len(flush)))
+	}
+	return true, nil
+}
+
+// write sends a flush. One that holds shared memory goes out in pieces, which show its progress.
+func (u *subscriber) write(flush []byte, large bool) error {
+	if !large {
+		_, err := u.out.Write(flush)
+		return err
+	}
+	holders := &u.server.subscriptions.holders
+	defer holders.Delete(u)
+	for piece := range slices.Chunk(flush, stallBytes) {
+		holders.Store(u, time.Now())
+		if _, err := u.out.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// disconnectStalled frees the memory that stalled subscribers hold, because another one needs it.
+// They lose nothing, since they resume from their last id.
+func (s *subscriptions) disconnectStalled() {
+	for holder, since := range s.holders.Range {
+		if time.Since(since.(time.Time)) >= stallTimeout {
+			_ = holder.(*subscriber).out.Close() // Its own write reports the end.
+		}
+	}
+}
+
+func (u *subscriber) release() {
+	if u.held > 0 {
+		u.server.subscriptions.memory.Release(u.held)
+		u.held = 0
+	}
+}
+
+// encode returns the messages for a page.
+func (u *subscriber) encode(page *subscription.Page) []byte {
+	mark := u.server.mark("")
+	if len(page.Events) == 0 {
+		return []byte("id: " + u.server.issue(page.Position) + "\n\n")
+	}
+	var event []byte
+	flush := make([]byte, 0, subscription.Bytes(page.Events))
+	for i := range page.Events {
+		e := &page.Events[i]
+		if u.oneStream {
+			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
+			flush = fmt.Appendf(flush, "id: %d%s\n", e.Version, mark)
+		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
+			flush = fmt.Appendf(flush, "id: %s\n", u.server.issue(page.Position))
+		}
+		flush = appendDataLines(flush, event)
+	}
+	return flush
+}
+
+// appendDataLines appends JSON as the data lines of a message, and ends the message. JSON has line breaks
+// only as white space, so it means the same after a client has joined the lines with line feeds.
+func appendDataLines(b, text []byte) []byte {
+	for {
+		b = append(b, "data: "...)
+		end := bytes.IndexAny(text, "\r\n")
+		if end < 0 {
+			return append(append(b, text...), '\n', '\n')
+		}
+		b = append(append(b, text[:end]...), '\n')
+		if bytes.HasPrefix(text[end:], []byte("\r\n")) {
+			end++
+		}
+		text = text[end+1:]
+	}
+}

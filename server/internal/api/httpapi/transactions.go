@@ -1,0 +1,50 @@
+package httpapi
+
+import (
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+)
+
+type (
+	transactionBody struct {
+		ID         string                     `json:"id"`
+		State      string                     `json:"state"`
+		ProducerID int64                      `json:"producerId"`
+		StartedAt  string                     `json:"startedAt"`
+		AgeMs      int64                      `json:"ageMs"`
+		TimeoutMs  int64                      `json:"timeoutMs"`
+		Partitions []transactionPartitionBody `json:"partitions"`
+	}
+	transactionPartitionBody struct {
+		spanBody
+		OpenOffset int64 `json:"openOffset"`
+	}
+)
+
+// transactions returns the open transactions that the client may describe, oldest first.
+func (s *Server) transactions(r *httpserver.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	all, err := s.config.Admin.Transactions(r.Context)
+	if err != nil {
+		return err
+	}
+	bodies, now := []transactionBody{}, s.config.Broker.Now()
+	for _, t := range all {
+		if !s.allows(r, access.Describe, access.Resource{Type: access.TransactionalID, Name: t.ID}) {
+			continue
+		}
+		body := transactionBody{
+			ID: t.ID, State: t.State, ProducerID: t.Producer, StartedAt: t.Started.UTC().Format(timeLayout),
+			AgeMs: max(0, now.Sub(t.Started).Milliseconds()), TimeoutMs: t.Timeout.Milliseconds(), Partitions: []transactionPartitionBody{},
+		}
+		for _, p := range t.Partitions {
+			if s.allows(r, access.Describe, topicNamed(p.Topic)) {
+				body.Partitions = append(body.Partitions, transactionPartitionBody{spanOf(p.Span), int64(p.Open)})
+			}
+		}
+		bodies = append(bodies, body)
+	}
+	return respondValue(r, map[string]any{"transactions": bodies})
+}
