@@ -3,8 +3,8 @@ package server
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/internal/api/kafka"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 const (

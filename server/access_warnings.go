@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

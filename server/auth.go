@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/audit"
+	"github.com/stela-db/stela/server/internal/security/access"
+	"github.com/stela-db/stela/server/internal/security/auditlog"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -165,9 +165,9 @@ func (s *Server) openAudit(control *access.Control) {
 	if control == nil {
 		return
 	}
-	recorded := audit.Open(audit.Config{
+	recorded := auditlog.Open(auditlog.Config{
 		Node: s.config.Node, Topic: s.broker, Logger: s.logger, Metrics: counted, Now: s.config.Clock,
-		AnswerTimeout:   s.replication.Stretch(audit.DefaultAnswerTimeout),
+		AnswerTimeout:   s.replication.Stretch(auditlog.DefaultAnswerTimeout),
 		IsAdministrator: func(c *access.Client) bool { return control.Authorizer.Allows(c, access.Alter, access.TheCluster) },
 	})
 	control.Auditor = recorded

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

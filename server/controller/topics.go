@@ -3,7 +3,7 @@ package controller
 import (
 	"context"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

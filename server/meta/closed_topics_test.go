@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 func closedTopic(name string, configs ...Setting) CreateTopic {

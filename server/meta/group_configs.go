@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // GroupOptions are a group's effective configs.

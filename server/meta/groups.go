@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/rows"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // MaxTopicName is the maximum length of a topic's name in bytes.

@@ -2,7 +2,7 @@ package meta
 
 import (
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A Request is one of the pointers to the request types of this file.

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/rows"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/rows"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A View is the metadata at one time. It is immutable and may be read by any goroutine.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

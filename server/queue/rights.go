@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // accessBody is the response to an allowed question, as in openapi.yaml.

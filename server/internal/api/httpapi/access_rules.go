@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 type (

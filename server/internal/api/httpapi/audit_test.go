@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // An auditRecorder keeps what would be in the audit log.

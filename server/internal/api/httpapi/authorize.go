@@ -10,7 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A permission is what a client needs for a route. It is what Kafka's requests for the same thing need.

@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // maxBackups bounds the memory and the disk reads of the backups that a node sends at a time.

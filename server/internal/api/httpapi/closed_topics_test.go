@@ -10,7 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/schemas"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A request waits for schemas at most maxSchemaWaits times, and for maxSchemaWait in all.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A grant is the permission for a subscription or a backup. These outlive their requests, so the

@@ -9,9 +9,9 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/internal/api/admin"
 	"github.com/stela-db/stela/server/internal/patience"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/subscription"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )

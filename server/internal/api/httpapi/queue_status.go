@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // Appends and reads count towards the quotas of Kafka's clients. As there, a request that exceeds one succeeds, and the client has to

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // anonymousQuotas returns quotas of those who have not logged in.

@@ -9,8 +9,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // eraseRecord starts the erasure of a record without a key, which belongs to no stream.

@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/streams"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/internal/api/registry"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/tier"
 )
 

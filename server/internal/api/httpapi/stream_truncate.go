@@ -9,10 +9,10 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // streamStartHeader has the first version of a truncated stream.

@@ -17,8 +17,8 @@ import (
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/subscription"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/subscription"
 	"github.com/stela-db/stela/server/tags"
 )

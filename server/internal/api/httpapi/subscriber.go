@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/subscription"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/tier"
 )
 

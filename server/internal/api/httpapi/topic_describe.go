@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // An accessRule says who may send a request: a row of TestAccessMatrix. An API key has one for each kind of thing that it is asked for.

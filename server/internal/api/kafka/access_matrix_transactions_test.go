@@ -3,7 +3,7 @@ package kafka_test
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // transactionRules adds the rules of requests about transactions. No producer uses the ids, so who gets past the authorization gets no

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 const (

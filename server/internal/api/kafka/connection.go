@@ -18,8 +18,8 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/stack"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // initialBodyBytes is how much of a request's body is read before more memory is reserved.

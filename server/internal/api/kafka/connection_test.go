@@ -27,7 +27,7 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // Fetch (key 1), versions 4 to 17.

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

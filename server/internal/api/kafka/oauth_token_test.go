@@ -18,7 +18,7 @@ import (
 	stela "github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // Quotas work as in Kafka: a request that exceeds one is answered at once, the answer tells the client for how long it is throttled,

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // BenchmarkQuota measures a small Produce request without the network and the broker: without quotas, and with one that is not exceeded.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // refuseConnection closes a connection if its client's address makes more than the quota connection_creation_rate allows, and reports

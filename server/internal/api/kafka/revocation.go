@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A request is checked against the current users and ACLs when it arrives. This file applies a

@@ -3,7 +3,7 @@ package registry
 import (
 	"slices"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A soft deletion hides versions, and their schemas stay readable by id. Only such versions can be deleted permanently.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/schemas"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A Caller is the client of a request.

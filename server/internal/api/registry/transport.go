@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/schemas"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // Decoding returns the configuration with which the node's decoders use the registry while it is on. They read it

@@ -1,11 +1,11 @@
-package audit
+package auditlog
 
 import (
 	"encoding/json"
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // An entry is one record of the audit log.

@@ -1,4 +1,4 @@
-package audit
+package auditlog
 
 import (
 	"fmt"
@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 func TestOneUserCannotFillAPartition(t *testing.T) {

@@ -1,4 +1,4 @@
-// Package audit writes the audit log: what administrators changed, and what clients were refused.
+// Package auditlog writes the audit log: what administrators changed, and what clients were refused.
 //
 // # Events
 //
@@ -30,6 +30,4 @@
 // Redpanda refuses requests by default when its audit log is stuck. Here an administrator must still be able to delete data from a
 // full disk. Refusals never wait. After a change of leaders a record can be in the topic twice, with the same id. What a node has
 // queued when it crashes is lost, and in its own log if it was an administrative action that had to wait.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
-package audit
+package auditlog

@@ -7,6 +7,4 @@
 //
 // Rules never change: Apply returns new ones. Whatever is exported here may be used from any goroutine, except that an Exchange
 // belongs to one connection.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package access

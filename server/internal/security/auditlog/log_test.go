@@ -1,4 +1,4 @@
-package audit
+package auditlog
 
 import (
 	"bytes"
@@ -16,7 +16,7 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // A memoryTopic keeps what is appended.

@@ -1,11 +1,11 @@
-package audit
+package auditlog
 
 import (
 	"net/netip"
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 const (

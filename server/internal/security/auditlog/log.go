@@ -1,4 +1,4 @@
-package audit
+package auditlog
 
 import (
 	"cmp"
@@ -12,7 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 const (
