@@ -41,7 +41,7 @@ SEED ?= 1
 
 # `make test` runs these packages, and these tests of cmd/stela on real processes. Each package costs
 # a few seconds of compiling and linking. Those that wait longest are first.
-CORE_PACKAGES := ./server/internal/api/kafka ./replication/... ./server/broker ./log/... ./client \
+CORE_PACKAGES := ./server/internal/api/kafka ./replication/... ./server/internal/partitions/broker ./log/... ./client \
 	$(addprefix ./server/,meta producers group transaction streams eventstore delivery)
 PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueLife TestReadCommitted TestBackupAndRestoreCommands
 

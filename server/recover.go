@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/recovery"
 	"github.com/stela-db/stela/server/tier"

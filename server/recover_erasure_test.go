@@ -12,9 +12,9 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
 )

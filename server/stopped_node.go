@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // stoppedBufferBytes is how much free frame memory a stoppedNode keeps for reuse.

@@ -11,15 +11,15 @@ const (
 	CallAppendStream uint8 = 1
 	// CallReadStream forwards a read to the leader of a stream (server/eventstore).
 	CallReadStream uint8 = 2
-	// CallReadBatch asks for another replica's copy of a damaged batch (server/broker).
+	// CallReadBatch asks for another replica's copy of a damaged batch (server/internal/partitions/broker).
 	CallReadBatch uint8 = 3
-	// CallAppendInternal forwards a batch to the leader of an internal topic (server/broker).
+	// CallAppendInternal forwards a batch to the leader of an internal topic (server/internal/partitions/broker).
 	CallAppendInternal uint8 = 4
 	// CallJoinTransaction adds partitions and groups to a transaction, or verifies that they belong
-	// to it (server/broker).
+	// to it (server/internal/partitions/broker).
 	CallJoinTransaction uint8 = 5
 	// CallEndTransaction ends a transaction in the partitions and groups that a node leads
-	// (server/broker).
+	// (server/internal/partitions/broker).
 	CallEndTransaction uint8 = 6
 	// CallAppendAtomic forwards an append to several streams to their leader (server/eventstore).
 	CallAppendAtomic uint8 = 7
@@ -37,15 +37,15 @@ const (
 	CallConvert uint8 = 10
 	// CallListStreams asks the leader of a partition for the keys of its streams (server/eventstore).
 	CallListStreams uint8 = 12
-	// CallErasureStatus asks the leader of a stream how far its erasure is (server/broker).
+	// CallErasureStatus asks the leader of a stream how far its erasure is (server/internal/partitions/broker).
 	CallErasureStatus uint8 = 13
 	// CallPurgeReport asks a node how far it has purged a shard's erased events (server/erasure).
 	CallPurgeReport uint8 = 14
-	// CallEraseRecords asks a partition's leader to erase records by position, or how far that is (server/broker).
+	// CallEraseRecords asks a partition's leader to erase records by position, or how far that is (server/internal/partitions/broker).
 	CallEraseRecords uint8 = 63
-	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
+	// CallTransferLeadership asks the leader of a data shard to hand it over (server/internal/partitions/broker).
 	CallTransferLeadership uint8 = 15
-	// CallReadLease lets a follower that has caught up serve consumers for a few seconds (server/broker).
+	// CallReadLease lets a follower that has caught up serve consumers for a few seconds (server/internal/partitions/broker).
 	CallReadLease uint8 = 80
 
 	// CallMetadataRequest forwards a change of the metadata to its leader (server/controller).
@@ -53,7 +53,7 @@ const (
 	// CallAwaitVersion waits until a node's metadata has reached a version (server/controller).
 	CallAwaitVersion uint8 = 17
 	// CallInSyncReplicas asks which replicas are in sync with the shards that a node leads
-	// (server/replicas).
+	// (server/internal/partitions/replicas).
 	CallInSyncReplicas uint8 = 18
 	// CallFeatureLevel asks for the newest feature level that a node knows (server/controller).
 	CallFeatureLevel uint8 = 19
@@ -71,12 +71,12 @@ const (
 	CallTierEndGrace uint8 = 72
 	// CallTierState exchanges how well two nodes can use their tier (server/tier).
 	CallTierState uint8 = 73
-	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
+	// CallQuorum asks the leader of the metadata about its followers (server/internal/partitions/replicas).
 	CallQuorum uint8 = 25
 
-	// CallAppendRecords forwards a batch of an HTTP client to its partition's leader (server/broker).
+	// CallAppendRecords forwards a batch of an HTTP client to its partition's leader (server/internal/partitions/broker).
 	CallAppendRecords uint8 = 26
-	// CallAppendSchemas forwards a conditional batch of the schema registry to its topic's leader (server/broker).
+	// CallAppendSchemas forwards a conditional batch of the schema registry to its topic's leader (server/internal/partitions/broker).
 	CallAppendSchemas uint8 = 98
 	// CallInspectGroups asks a shard's leader for its groups and their offsets (server/internal/api/admin).
 	CallInspectGroups uint8 = 27

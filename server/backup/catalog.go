@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // ErrNoPoint says that the store has no point at or before the requested time.

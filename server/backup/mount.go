@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/restore"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/snapshots"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -115,7 +115,7 @@ func (c *chain) uploadStateWithSlices(u *uploads, from openState) error {
 	r, w := io.Pipe()
 	var scan errgroup.Group
 	scan.Go(func() error { // ends with w
-		err := restore.EachSliceIn(from.shard, r, func(s *layout.Slice) {
+		err := snapshots.EachSliceIn(from.shard, r, func(s *layout.Slice) {
 			if s.Entry > known || from.index < known {
 				found = append(found, tier.Object{Shard: from.shard, Slice: *s})
 			}

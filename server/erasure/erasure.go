@@ -35,7 +35,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/tier"
 )

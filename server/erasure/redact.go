@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/delivery"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/producers"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tags"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/rpc"
 )
 

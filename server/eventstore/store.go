@@ -3,7 +3,7 @@
 //
 // The rules for versions and repeated events are in server/streams, because the sequencer applies
 // them to Kafka producers too. This package reaches replication and the log only through the
-// Partition interface, which server/broker implements.
+// Partition interface, which server/internal/partitions/broker implements.
 //
 // A read reflects every append that was acknowledged before it began. All methods may be called
 // concurrently, and their errors wrap those of internal/apierr.
@@ -22,7 +22,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/streams"

@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/streams"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // Workers take a few jobs at a time from any partition, but the tier delivers whole batches. If the next batches

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/rpc"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/producers"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/transaction"
 )
 

@@ -23,10 +23,10 @@ import (
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/producers"
+	"github.com/stela-db/stela/server/internal/partitions/snapshots"
 	"github.com/stela-db/stela/server/meta"
-	"github.com/stela-db/stela/server/producers"
-	"github.com/stela-db/stela/server/restore"
 )
 
 // skippedProducerIDs is how many producer ids a recovery leaves unused after a loss. Producers
@@ -38,7 +38,7 @@ type Config struct {
 	Index      *index.Index
 	DataShards int
 	// Entries returns the retained entries of a shard.
-	Entries func(record.Shard) restore.Entries
+	Entries func(record.Shard) snapshots.Entries
 	// CoordinatorShard returns the shard that coordinates a transactional id.
 	CoordinatorShard func(id string) record.Shard
 	// Cluster is the ID of the cluster that the node has belonged to.

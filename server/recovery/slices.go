@@ -4,7 +4,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // dropLostSlices leaves gaps in the place of a shard's lost slices, which truncateLost then reports.

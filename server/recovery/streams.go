@@ -6,8 +6,8 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/restore"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/snapshots"
 )
 
 // versionsPerLookup is how many versions of a stream are read from the index at a time.
@@ -16,7 +16,7 @@ const versionsPerLookup = 64
 // reconcileStreams moves the start of each truncated stream back to the end of its surviving
 // events, or new events would be hidden and erased. After a loss it also repeats all erasures,
 // since an older log may have the events with their data.
-func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
+func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retained map[record.Partition]snapshots.Ranges) error {
 	return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, value []byte) error {
 		partition, key, start, err := layout.ParseStreamStart(row, value)
 		if err != nil {
@@ -38,7 +38,7 @@ func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retain
 }
 
 // reconcileErasedRecords does the same for the records that were erased by their position.
-func (r *repair) reconcileErasedRecords(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
+func (r *repair) reconcileErasedRecords(batch *index.Batch, shard record.Shard, retained map[record.Partition]snapshots.Ranges) error {
 	if r.Intact && len(r.Records) == 0 {
 		return nil
 	}
@@ -66,14 +66,14 @@ func (r *repair) repeatRecordErasures(batch *index.Batch, shard record.Shard, su
 }
 
 // nextVersion returns the version after a stream's newest event that the log still has.
-func (r *repair) nextVersion(partition record.Partition, key []byte, kept restore.Ranges) (int64, error) {
+func (r *repair) nextVersion(partition record.Partition, key []byte, kept snapshots.Ranges) (int64, error) {
 	for from := int64(-1); ; {
 		versions, err := r.Index.Versions(partition, key, from, versionsPerLookup, true)
 		if err != nil || len(versions) == 0 {
 			return 0, err
 		}
 		for _, v := range versions {
-			if slices.ContainsFunc(kept, func(k restore.Range) bool { return k.First <= v.Offset && v.Offset <= k.Last }) {
+			if slices.ContainsFunc(kept, func(k snapshots.Range) bool { return k.First <= v.Offset && v.Offset <= k.Last }) {
 				return v.Version + 1, nil
 			}
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/producers"
+	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/transaction"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/producers"
-	"github.com/stela-db/stela/server/restore"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/partitions/producers"
+	"github.com/stela-db/stela/server/internal/partitions/snapshots"
 )
 
 // reopened is the number of an aborted transaction that is open again because its marker is lost.
@@ -64,11 +64,11 @@ func (r *repair) truncateLost(shard record.Shard) error {
 }
 
 // retainedOffsets returns the offsets that the log and the tier have of a shard's partitions.
-func (r *repair) retainedOffsets(shard record.Shard) (map[record.Partition]restore.Ranges, error) {
+func (r *repair) retainedOffsets(shard record.Shard) (map[record.Partition]snapshots.Ranges, error) {
 	if !r.TrustsIndex {
-		return restore.Shard{ID: shard, Index: r.Index}.RetainedOffsets(r.Entries(shard))
+		return snapshots.Shard{ID: shard, Index: r.Index}.RetainedOffsets(r.Entries(shard))
 	}
-	retained := map[record.Partition]restore.Ranges{}
+	retained := map[record.Partition]snapshots.Ranges{}
 	return retained, r.scan(shard, []byte{kinds.RowPartition}, func(key, value []byte) error {
 		id, ok := layout.ParsePartitionKey(key)
 		row, err := layout.ParsePartitionRow(value)
@@ -80,7 +80,7 @@ func (r *repair) retainedOffsets(shard record.Shard) (map[record.Partition]resto
 			row.HighWatermark = max(row.HighWatermark, last.Last+1)
 		}
 		if row.HighWatermark > 0 {
-			retained[id] = restore.Ranges{{Last: row.HighWatermark - 1}}
+			retained[id] = snapshots.Ranges{{Last: row.HighWatermark - 1}}
 		}
 		return err
 	})
@@ -115,7 +115,7 @@ func (r *repair) noteTimestamp(shard record.Shard, millis int64) {
 // offsets are assigned again. A partition that has lost all records begins where it ended. It may
 // have lost older records too, if they were rewritten or damaged: it keeps a gap there, as do its
 // streams, and is compacted again from its start.
-func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id record.Partition, row *layout.PartitionRow, kept restore.Ranges) error {
+func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id record.Partition, row *layout.PartitionRow, kept snapshots.Ranges) error {
 	last, _, err := r.Index.LastRun(id)
 	if err != nil {
 		return err

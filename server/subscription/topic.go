@@ -24,7 +24,7 @@ import (
 	"github.com/stela-db/stela/server/tags"
 )
 
-// A Topic is this node's replica of an event-store topic. server/broker implements it.
+// A Topic is this node's replica of an event-store topic. server/internal/partitions/broker implements it.
 type Topic interface {
 	ID() record.TopicID
 	Partitions() int

@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // IsLost reports whether a location has responded that an object is missing, or has returned a damaged one.

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // maxChunksAhead is how far the read-ahead grows.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // An erasure replaces a slice with a successor, and deletes the old object without grace. If the disks

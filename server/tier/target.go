@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // restoringDir has one object while a restore fills a location. Only that object entitles the restore to

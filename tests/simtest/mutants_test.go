@@ -165,7 +165,7 @@ var mutants = []mutant{
 		test: "./tests/simtest TestClientsOutliveARollback",
 	},
 	{
-		name: "events are moved without their versions", file: "server/broker/moved_events.go",
+		name: "events are moved without their versions", file: "server/internal/partitions/broker/moved_events.go",
 		from:   "ok && partition == run.Partition {",
 		to:     "false && ok && partition == run.Partition {",
 		faults: "lost-disk,restart", seeds: 40,
@@ -195,7 +195,7 @@ var mutants = []mutant{
 		faults: "lost-log,lost-votes,old-log,power", seeds: 20,
 	},
 	{
-		name: "producer state is lost when the leader changes", file: "server/producers/table.go",
+		name: "producer state is lost when the leader changes", file: "server/internal/partitions/producers/table.go",
 		from:   "if err != nil || !ok {",
 		to:     "if err != nil || !ok || len(b) > 0 {",
 		faults: "kill,partition,restart,pause", seeds: 20,
@@ -225,14 +225,14 @@ var mutants = []mutant{
 		faults: "lost-index", seeds: 20,
 	},
 	{
-		name: "an entry is applied though the one before it was refused", file: "server/broker/state_machine.go",
+		name: "an entry is applied though the one before it was refused", file: "server/internal/partitions/broker/state_machine.go",
 		from: "return s.Number == 1 && (",
 		to:   "return s.Number >= 1 || (",
 		// Computing takes no virtual time, so the end of a leadership transfer never falls between two proposals.
-		test: "./server/broker TestSkippedEntries",
+		test: "./server/internal/partitions/broker TestSkippedEntries",
 	},
 	{
-		name: "aborted transactions are forgotten by a restart", file: "server/broker/transactions.go",
+		name: "aborted transactions are forgotten by a restart", file: "server/internal/partitions/broker/transactions.go",
 		from:   "		a.newest = chunk\n",
 		to:     "		a.newest = chunk[:0]\n",
 		faults: "kill,restart,power", seeds: 20,
@@ -280,7 +280,7 @@ var mutants = []mutant{
 		faults: "kill", seeds: 2,
 	},
 	{
-		name: "a rebuilt index has no tags for conditions", file: "server/restore/rebuild.go",
+		name: "a rebuilt index has no tags for conditions", file: "server/internal/partitions/snapshots/rebuild.go",
 		from:   "err = r.tags(command)",
 		to:     "",
 		faults: "lost-index", seeds: 4,
@@ -382,7 +382,7 @@ var mutants = []mutant{
 		faults: "kill,restart", seeds: 4,
 	},
 	{
-		name: "queue: one node stores other rows", file: "server/broker/queues.go",
+		name: "queue: one node stores other rows", file: "server/internal/partitions/broker/queues.go",
 		from:   "\t\tif value == nil {",
 		to:     "\t\tif value == nil && m.shard.broker.Node() == 3 {\n\t\t\tm.batch.Delete(m.shard.id, key)\n\t\t\tm.batch.Put(m.shard.id, []byte(\"r\"), key)\n\t\t} else if value == nil {",
 		faults: "restart", seeds: 2,

@@ -15,7 +15,7 @@ func TestSchemas(t *testing.T) {
 
 var schemaMutants = []mutant{
 	{
-		name: "schemas: an append has no condition", file: "server/broker/append.go",
+		name: "schemas: an append has no condition", file: "server/internal/partitions/broker/append.go",
 		from:   "end != record.Anywhere {",
 		to:     "end < 0 {",
 		faults: withSchemas, seeds: 2,

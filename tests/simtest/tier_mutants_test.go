@@ -9,7 +9,7 @@ var tierMutants = []mutant{
 		faults: "tier-rebuild", seeds: 2,
 	},
 	{
-		name: "tier: a rebuild forgets cold versions", file: "server/restore/slices.go",
+		name: "tier: a rebuild forgets cold versions", file: "server/internal/partitions/snapshots/slices.go",
 		from:   "; s.HasEvents {",
 		to:     "; false && s.HasEvents {",
 		faults: "tier-rebuild", seeds: 2,
@@ -21,7 +21,7 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: cold aborted records become visible", file: "server/broker/fetch.go",
+		name: "tier: cold aborted records become visible", file: "server/internal/partitions/broker/fetch.go",
 		from:   "if transactions != nil && got.Err == nil {",
 		to:     "if transactions != nil && got.Err == nil && (false || requested.Offset >= p.coldEnd()) {",
 		faults: "tier-outage", seeds: 2,
@@ -33,7 +33,7 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: new writes wait behind a cold retry", file: "server/broker/sequencer.go",
+		name: "tier: new writes wait behind a cold retry", file: "server/internal/partitions/broker/sequencer.go",
 		from:   "q.streams = streams.NewSequencer(*s.streamsConfig(0))",
 		to:     "q.streams = streams.NewSequencer(*s.streamsConfig(0)); if true { q.streams = streams.NewSequencer(*s.streamsConfig(1 << 50)) }",
 		faults: "tier-outage", seeds: 3,
@@ -45,7 +45,7 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: a scan skips what it cannot download", file: "server/broker/cold_reads.go",
+		name: "tier: a scan skips what it cannot download", file: "server/internal/partitions/broker/cold_reads.go",
 		from:   "tier.Read(ctx, request); err != nil {",
 		to:     "tier.Read(ctx, request); err != nil { if true && want.to > want.from+1 { return more, nil }",
 		faults: "tier-outage", seeds: 2,
@@ -93,13 +93,13 @@ var tierMutants = []mutant{
 		faults: "tier-erasure", seeds: 4,
 	},
 	{
-		name: "tier: a slice from before a redaction is committed", file: "server/broker/slices.go",
+		name: "tier: a slice from before a redaction is committed", file: "server/internal/partitions/broker/slices.go",
 		from:   "outdated = replaced.Index > slice.Entry",
 		to:     "outdated = false && replaced.Index > slice.Entry",
 		faults: "tier-erasure", seeds: 2,
 	},
 	{
-		name: "tier: an erasure leaves the local copy of a cold event", file: "server/broker/slices.go",
+		name: "tier: an erasure leaves the local copy of a cold event", file: "server/internal/partitions/broker/slices.go",
 		from:   "} else if slice.HasEvents || b.takesLetters(p.id) {",
 		to:     "} else if false {",
 		faults: "tier-erasure", seeds: 2,
@@ -165,7 +165,7 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: consumers spin during an outage", file: "server/broker/cold_reads.go",
+		name: "tier: consumers spin during an outage", file: "server/internal/partitions/broker/cold_reads.go",
 		from:   "if r.bytes() == 0 {",
 		to:     "if false && r.bytes() == 0 {",
 		faults: "tier-outage", seeds: 2,

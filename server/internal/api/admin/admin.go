@@ -16,7 +16,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
 )

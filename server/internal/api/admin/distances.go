@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/rpc"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/server/subscription"
 )
 
-// A Topic is this node's replica of a topic. server/broker implements it.
+// A Topic is this node's replica of a topic. server/internal/partitions/broker implements it.
 type Topic interface {
 	subscription.Topic
 	// OffsetAt returns the first offset whose record is not older than a time in milliseconds since

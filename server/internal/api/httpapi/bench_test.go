@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // These benchmarks measure appends and reads without HTTP and the broker.

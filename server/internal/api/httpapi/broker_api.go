@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/subscription"
 )
 

@@ -1,6 +1,6 @@
 package httpapi
 
-import "github.com/stela-db/stela/server/broker"
+import "github.com/stela-db/stela/server/internal/partitions/broker"
 
 // appendUnseenEvents returns the events that the client of a conflicting append has not seen, as a JSON
 // array. Their memory is reserved until p is sent. If there is none, the array is empty: the client has the

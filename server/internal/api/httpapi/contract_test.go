@@ -16,8 +16,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // A document is openapi.yaml, as far as these tests need it.

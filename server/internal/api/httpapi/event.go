@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // The media types of events.

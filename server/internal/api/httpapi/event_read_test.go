@@ -9,7 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 func TestAPlainRecordGetsItsAttributesFromItsPlace(t *testing.T) {

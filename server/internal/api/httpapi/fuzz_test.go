@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // FuzzAppendJSON parses arbitrary bodies. An event that is accepted must be the same after it was read and

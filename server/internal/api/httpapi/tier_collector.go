@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 func newTierCollector(b *broker.Broker) func(metrics.Emit) {

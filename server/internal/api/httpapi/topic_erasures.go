@@ -9,8 +9,8 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
 

@@ -2,7 +2,7 @@ package kafka
 
 import (
 	"github.com/stela-db/stela/internal/frame"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 const (

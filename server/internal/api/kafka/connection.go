@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/stack"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // declared returns the names of the exported errors of a package.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // produceResponse collects the results of one Produce request, which arrive on any goroutine. A connection

@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // idle returns a server without listeners and without a broker.

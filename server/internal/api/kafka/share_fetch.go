@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/queue"
 )

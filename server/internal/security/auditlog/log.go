@@ -30,7 +30,7 @@ const (
 	overflowDistance = 2
 )
 
-// A Topic appends to internal topics, as server/broker does.
+// A Topic appends to internal topics, as server/internal/partitions/broker does.
 type Topic interface {
 	AppendInternal(ctx context.Context, name string, partition int32, batch *record.Builder) error
 }

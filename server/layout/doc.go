@@ -1,9 +1,0 @@
-// Package layout encodes and decodes the commands and index rows that describe the partitions of a
-// data shard. The state machine in server/broker writes them, and server/restore reads them back.
-// Package internal/kinds lists their kinds and their bytes.
-//
-// Everything here is on disk and in snapshots, so a change needs a feature level. Malformed input
-// gives an error that wraps record.ErrCorrupt.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
-package layout
