@@ -180,7 +180,7 @@ lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the page
 .PHONY: tidy
 tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./tests/tidy
-	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela ./server/meta
+	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela ./server/internal/cluster/meta
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
 # It keeps them, because Go does skip a program that is up to date. A version stamp would outdate every
@@ -383,7 +383,7 @@ release: ## upload the packages of a tagged commit as a draft release on GitHub 
 
 .PHONY: docs
 docs: ## write the tables in docs/ and the README that are generated from the code and the results
-	$(GO) test $(TAGS) -count=1 -p 1 -run TestPages ./cmd/stela ./server/meta -update
+	$(GO) test $(TAGS) -count=1 -p 1 -run TestPages ./cmd/stela ./server/internal/cluster/meta -update
 	$(GO) test -count=1 -run 'TestFigures|TestVersion' ./tests/tidy -update
 
 .PHONY: screenshots

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // maxUnmatchableWarnings bounds the log lines about ACLs that no certificate matches.

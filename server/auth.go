@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/internal/security/auditlog"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // Auth is whether clients have to say who they are.

@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // minBackupRetention leaves a new chain the time to finish before the next one is due.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/internal/api/kafka"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // autoCreateTopics reports whether a topic is created when a client first names it.

@@ -2,7 +2,7 @@ package server
 
 import (
 	"github.com/stela-db/stela/server/internal/api/httpapi"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 const (

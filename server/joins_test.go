@@ -19,7 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/fulldisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/admin"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // eachCase runs a test in virtual time for each of its inputs.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // Cluster returns the cluster's ID, and whether the node belongs to a cluster yet.

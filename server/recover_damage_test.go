@@ -20,8 +20,8 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // Opening a log does not read old batches, so Recover has to look for damage in them. It keeps the

@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
 )
 

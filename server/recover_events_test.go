@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // fillSegment writes to a topic until the next segment begins.

@@ -18,8 +18,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/offline"
 	"github.com/stela-db/stela/server/transaction"
 )

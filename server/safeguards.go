@@ -1,6 +1,6 @@
 package server
 
-import "github.com/stela-db/stela/server/meta"
+import "github.com/stela-db/stela/server/internal/cluster/meta"
 
 // safeguards lists the settings with which this node keeps clients out. Nodes of different releases
 // compare these texts, so they must not change. An optional login or optional TLS keeps no client out.

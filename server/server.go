@@ -33,10 +33,10 @@ import (
 	"github.com/stela-db/stela/server/internal/api/httpapi"
 	"github.com/stela-db/stela/server/internal/api/kafka"
 	"github.com/stela-db/stela/server/internal/api/registry"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/membership"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
 

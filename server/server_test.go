@@ -11,7 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // onDisk is a configuration of a single node on a disk and a network in memory.

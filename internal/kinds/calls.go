@@ -48,16 +48,16 @@ const (
 	// CallReadLease lets a follower that has caught up serve consumers for a few seconds (server/internal/partitions/broker).
 	CallReadLease uint8 = 80
 
-	// CallMetadataRequest forwards a change of the metadata to its leader (server/controller).
+	// CallMetadataRequest forwards a change of the metadata to its leader (server/internal/cluster/controller).
 	CallMetadataRequest uint8 = 16
-	// CallAwaitVersion waits until a node's metadata has reached a version (server/controller).
+	// CallAwaitVersion waits until a node's metadata has reached a version (server/internal/cluster/controller).
 	CallAwaitVersion uint8 = 17
 	// CallInSyncReplicas asks which replicas are in sync with the shards that a node leads
 	// (server/internal/partitions/replicas).
 	CallInSyncReplicas uint8 = 18
-	// CallFeatureLevel asks for the newest feature level that a node knows (server/controller).
+	// CallFeatureLevel asks for the newest feature level that a node knows (server/internal/cluster/controller).
 	CallFeatureLevel uint8 = 19
-	// CallClock asks for a node's time of day (server/clock).
+	// CallClock asks for a node's time of day (server/internal/cluster/clock).
 	CallClock uint8 = 20
 	// CallDiskSpace asks how many bytes of new records a node's disk can take (server/diskspace).
 	CallDiskSpace uint8 = 24

@@ -2,7 +2,7 @@ package kinds
 
 // Commands in Raft entries. Each comment ends with the layout of the command's body, in which
 // numbers are little-endian and times are milliseconds since 1970. A node exits when it has to
-// apply an unknown kind, so a new command needs a feature level (server/meta/features.go).
+// apply an unknown kind, so a new command needs a feature level (server/internal/cluster/meta/features.go).
 const (
 	// CommandStamp is the first command of every entry of a data shard: generation u64, number u64,
 	// time u64.
@@ -48,7 +48,7 @@ const (
 	CommandTruncate uint8 = 15
 	// CommandGroup holds a record of server/group.
 	CommandGroup uint8 = 16
-	// CommandMetadata holds a record of server/meta. It is the only command of shard 0.
+	// CommandMetadata holds a record of server/internal/cluster/meta. It is the only command of shard 0.
 	CommandMetadata uint8 = 17
 	// CommandTransaction holds a record of server/transaction.
 	CommandTransaction uint8 = 18

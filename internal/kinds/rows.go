@@ -2,7 +2,7 @@ package kinds
 
 // The first byte of the keys in a data shard's state, which log/index stores and snapshots carry.
 // Each comment gives the rest of the key, which is big-endian, and the value, which is
-// little-endian. All rows of shard 0 belong to server/meta.
+// little-endian. All rows of shard 0 belong to server/internal/cluster/meta.
 const (
 	// RowAborted holds a chunk of a partition's aborted transactions.
 	//

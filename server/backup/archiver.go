@@ -12,7 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/tier"
 )
 

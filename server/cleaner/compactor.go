@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/clock"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/clock"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // A Rewrite replaces consecutive runs of one partition by batches with the same offsets, of which some may be missing.

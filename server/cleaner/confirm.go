@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // errOutdated ends the work on a partition whose configs or runs are not those on which the work was

@@ -2,7 +2,7 @@ package cleaner
 
 import (
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // maxSearchedOffsets is how far from its start a rewritten partition is searched for the runs in a segment.

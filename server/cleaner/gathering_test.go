@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // runsPerEntry is how many of scatter's batches fill an entry of a testNode.

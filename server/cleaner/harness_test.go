@@ -26,8 +26,8 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/clock"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/clock"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 const segmentBytes = 64 << 10

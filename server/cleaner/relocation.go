@@ -7,7 +7,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // DefaultRelocationDistance is how many of the newest segments are left alone: Raft needs them, and much of what is new dies soon.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // createTiered returns a partition whose deleteBefore looks like an upload to the cleaner.

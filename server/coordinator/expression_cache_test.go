@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // TestExpressionCache: matches are remembered until topics change, and expressions that would take too long are refused.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // maxCachedTopics bounds the memory of an expressionCache: names of topics, of all expressions together.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // A partition is a Log with one queue, its rows and a clock.

@@ -4,7 +4,7 @@ import (
 	"hash/maphash"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // MaxPending is how many unsettled records may lie below the cursor. The cursor stops there, since

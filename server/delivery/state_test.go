@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 func TestSlowRecordDoesNotStopThePartition(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // Status is the progress of a stream's erasure.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/shell"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // A shortfall collects all the permissions that the creator of a queue lacks, so that one visit to

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // NoteCopiesOfEvents completes a client's own request for copies, if the queue has an event store: that takes

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // CreatePartitions adds partitions to topics, except where that would break a queue's order per key.

@@ -10,9 +10,9 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/meta"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // ErrConsumerGroup says that a queue cannot have the name of a consumer group (69).

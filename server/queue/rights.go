@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // A queue makes the nodes copy records and hold back retention. The checks in this file keep a user

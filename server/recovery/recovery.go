@@ -23,10 +23,10 @@ import (
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/internal/partitions/snapshots"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // skippedProducerIDs is how many producer ids a recovery leaves unused after a loss. Producers

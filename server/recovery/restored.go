@@ -8,9 +8,9 @@ import (
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 )
 

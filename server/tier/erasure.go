@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // reachableLeader fails at once during an outage, so that the erasures of local topics go on.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 )
 
 // An exact image of a stopped cluster cannot know that it is a copy, and no cluster knows that its disks

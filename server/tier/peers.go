@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 )
 
 // stateTimeout keeps a node that hangs from delaying the other nodes' checks.

@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 )
 
 // A Rejection says why a repair would be wrong, and what to do instead.

@@ -171,13 +171,13 @@ var mutants = []mutant{
 		faults: "lost-disk,restart", seeds: 40,
 	},
 	{
-		name: "the clock of a single node decides about retention", file: "server/clock/clock.go",
+		name: "the clock of a single node decides about retention", file: "server/internal/cluster/clock/clock.go",
 		from:   "return b.local.Add(b.lowerBoundOffset + time.Since(b.at)), b.hasMajority",
 		to:     "return c.config.Local().Add(0 * b.lowerBoundOffset), true",
 		faults: "clock", seeds: 40,
 	},
 	{
-		name: "stale metadata decides what is removed", file: "server/controller/confirm.go",
+		name: "stale metadata decides what is removed", file: "server/internal/cluster/controller/confirm.go",
 		from:   "_, err := c.Submit(ctx, &meta.AlterConfigs{})",
 		to:     "var err error",
 		faults: "stale-metadata", seeds: 4,
@@ -490,7 +490,7 @@ var mutants = []mutant{
 		faults: "node-changes,kill", seeds: 4,
 	},
 	{
-		name: "nodes: no shards are added", file: "server/membership/progress.go",
+		name: "nodes: no shards are added", file: "server/internal/cluster/membership/progress.go",
 		from:   "if settled && node.HasGrown()",
 		to:     "if settled && false && node.HasGrown()",
 		faults: "node-changes,kill", seeds: 4,

@@ -16,9 +16,9 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/membership"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // coordinatorTimeout bounds the search for a coordinator. It is long enough for an election.

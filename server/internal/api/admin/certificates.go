@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 )
 
 // certificateNotice is also the threshold of the alert in cmd/internal/monitoring.

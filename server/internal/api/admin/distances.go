@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // A leader sends the next heartbeat when the last one is answered, after a pause of up to 35 % of the timeout. Its

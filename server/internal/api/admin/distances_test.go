@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // standbyCluster has two nodes in the east and one in the west. Node 1 leads both shards.

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/membership"
-	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 )
 
 // reportTimeout bounds the wait for a node's report, so that a node that hangs delays no page.

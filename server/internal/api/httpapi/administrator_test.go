@@ -24,7 +24,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // certificateHeader returns the header with which a service asks about a caller's certificate.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/internal/placed"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 func TestClosedTopicsRejectWritesOverHTTP(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/members"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/membership"
 )
 
 type (

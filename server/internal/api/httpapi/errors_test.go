@@ -42,7 +42,7 @@ func TestEverySentinelIsMapped(t *testing.T) {
 
 // Every error of the metadata is in the table.
 func TestEveryReasonOfMetaIsMapped(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "../../../../server/meta/errors.go", nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), "../../cluster/meta/errors.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,10 +17,10 @@ import (
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/internal/api/admin"
 	"github.com/stela-db/stela/server/internal/api/registry"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/membership"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
 

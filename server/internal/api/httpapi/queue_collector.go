@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/queue"
 )
 

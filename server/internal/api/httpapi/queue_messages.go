@@ -17,8 +17,8 @@ import (
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/server/delivery"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // checkDelay rejects a write that counts on a delay which no queue of the topic would obey. A topic

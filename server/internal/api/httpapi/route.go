@@ -7,8 +7,8 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/internal/cluster/membership"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/membership"
 )
 
 // addRoutes adds all routes, each with its name in the metrics and its permission. A handler checks the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 func TestTokens(t *testing.T) {

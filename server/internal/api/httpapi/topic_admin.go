@@ -12,8 +12,8 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // findTopic returns a topic, or the response to a request for one that is missing, or that is internal

@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // TestClientsAuthenticateAgain: franz-go goes on over the same connection when its session ends (KIP-368).

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // Filling a closed topic and opening it complete its creation, so both need Create besides Write.

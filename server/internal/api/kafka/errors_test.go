@@ -63,7 +63,7 @@ func TestEveryErrorHasACode(t *testing.T) {
 		}
 		return true
 	})
-	for _, path := range []string{"internal/apierr", "server/group", "server/meta"} {
+	for _, path := range []string{"internal/apierr", "server/group", "server/internal/cluster/meta"} {
 		folder, names := filepath.Base(path), declared(t, filepath.Join("../../../..", path))
 		if len(names) < 5 {
 			t.Errorf("%s declares %d errors", folder, len(names))

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // Limits bounds the resources that clients can use. Fields that are zero have their defaults. An idle connection holds a buffer of

@@ -3,7 +3,7 @@ package kafka
 import (
 	"testing"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 func TestSmallBudgetStaysSmallAndFitsTwoLargestBatches(t *testing.T) {

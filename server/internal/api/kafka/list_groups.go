@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // ListGroups (key 16), versions 0 to 5.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // A Listener is an address on which a node accepts Kafka clients.

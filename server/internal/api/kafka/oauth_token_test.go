@@ -18,8 +18,8 @@ import (
 	stela "github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // acceptTokens lets a node accept the tokens that issue returns.

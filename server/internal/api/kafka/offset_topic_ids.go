@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // From version 10 on, OffsetCommit and OffsetFetch name topics by their id. Guards and handlers know only names, so the functions of this

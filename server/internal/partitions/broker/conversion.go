@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/conversion"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // conversionEntryBytes bounds the runs that a conversion joins. Larger entries convert faster, but

@@ -16,9 +16,9 @@ import (
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/conversion"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/meta"
-	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/streams"
 )
 

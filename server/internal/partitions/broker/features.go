@@ -5,8 +5,8 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // The feature level says which commands and rules all nodes of the cluster know (meta.Feature lists them). A replica stops
@@ -14,7 +14,7 @@ import (
 // knows it:
 //
 //   - The active controller asks all configured nodes. When all have answered, it writes the level that they share into the
-//     metadata (server/controller/feature_level.go).
+//     metadata (server/internal/cluster/controller/feature_level.go).
 //   - The leader of each data shard then writes the level into its own shard, as the first thing of its leadership where
 //     that is still missing. All replicas switch to it at that entry.
 //

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // ErrOffsetNotAvailable says that a follower has not applied an offset. Only the leader knows whether it exists.

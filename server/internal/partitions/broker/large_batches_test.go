@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // TestLargeBatchesInARollingUpgrade: nodes with feature level 0 would ignore a larger max.message.bytes and refuse such

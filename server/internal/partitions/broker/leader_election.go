@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/replicas"
-	"github.com/stela-db/stela/server/rpc"
 )
 
 // transferPollInterval is how often a node looks whether the new leader has taken over.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // TestSilenceOfAllIsNotPassedOn: when no member is heard, the coordinator may be to blame. The next one gives them a whole session.

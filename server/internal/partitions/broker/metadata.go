@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/controller"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/controller"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // Metadata returns this node's controller, through which front ends change topics, configs and

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // Raft commits a batch on a majority of the replicas. With a larger min.insync.replicas, a batch with acks=all is refused

@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/replicas"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // majorityProduce produces one batch as with acks=1.

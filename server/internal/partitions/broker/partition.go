@@ -9,8 +9,8 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // A Partition is a handle of one partition, with its topic as it was when the handle was made. Requests for a deleted topic

@@ -8,7 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // AppendSchemas is Append for the built-in schema registry. It fails with ErrVersionConflict, and stores

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/tier"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // producerIDs gives out the ids of a block that the active controller allocated to this node.

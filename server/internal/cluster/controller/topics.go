@@ -3,8 +3,8 @@ package controller
 import (
 	"context"
 
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // CreateTopics asks the active controller. When it returns, this node knows the topics.

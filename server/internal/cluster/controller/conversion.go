@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // conversionStartTimeout bounds the wait for leaders to hear of a conversion. A leader that has not

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // maxTokenCheck bounds the interval to what a timer can wait for.

@@ -16,6 +16,4 @@
 // Concurrency: a StateMachine must be used by one goroutine at a time; views may be read by any.
 //
 // The formats of records and rows are in record.go and topic.go.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package meta

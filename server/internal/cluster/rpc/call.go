@@ -4,8 +4,6 @@
 // A message is a sequence of varints and length-prefixed byte strings. A response starts with a
 // status byte, so that the errors of internal/apierr keep their identity across nodes. Nodes of
 // different releases exchange these messages: never change a released encoding.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package rpc
 
 import (

@@ -1,15 +1,13 @@
 // Package controller keeps the cluster's metadata: topics, partitions, configs, brokers, and the blocks that producer ids
 // come from. Each node has a replica of it, shard 0, whose leader is the active controller.
 //
-// server/meta decides what a request means; this package brings requests to the active controller, has the records that
+// server/internal/cluster/meta decides what a request means; this package brings requests to the active controller, has the records that
 // follow from them replicated, and publishes what is committed.
 //
 // Promise. When a request succeeds, this node's View has its outcome, and so have, but for a moment's grace, all nodes that
 // can be reached. ErrNotController says that nothing was done, ErrTimedOut that nobody knows. View never blocks.
 //
 // All methods may be called from any goroutine. An entry that cannot be applied ends the node through Config.Fatal.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package controller
 
 import (
@@ -24,8 +22,8 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/clock"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/clock"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // Config is what a controller works with. Nothing of it is closed by the controller.

@@ -4,8 +4,6 @@
 // Now dates what is written; LowerBound is a time that a majority's clocks have reached, so what expired by then may be
 // deleted. Between two comparisons both advance with this node's monotonic clock, which nobody can set. A node that is
 // alone has only its own clock. All methods may be called from any goroutine; none waits but AwaitSync.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package clock
 
 import (

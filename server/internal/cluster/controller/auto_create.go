@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // A pendingCreation is a topic that is being created because clients asked for it.

@@ -6,8 +6,6 @@
 //
 // The package checks no permissions. All methods may be called concurrently. Errors match
 // members.ErrRefused if the change is unsafe, and otherwise wrap those of internal/apierr.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package membership
 
 import (
@@ -22,8 +20,8 @@ import (
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/controller"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/controller"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // maxConflicts is how often a change is repeated because another one came first.

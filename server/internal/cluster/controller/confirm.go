@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // confirmTimeout bounds ConfirmedView. It is long enough for the election of a controller.
