@@ -17,11 +17,11 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/offline"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A backupScene is a cluster with two data shards. Node 1 leads one shard and node 2 all others,

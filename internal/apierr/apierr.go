@@ -10,7 +10,7 @@ import (
 	"fmt"
 )
 
-// Errors of server/internal/cluster/meta and server/group reach clients beside these.
+// Errors of server/internal/cluster/meta and server/internal/coordination/group reach clients beside these.
 var (
 	// ErrUnknownTopicOrPartition says that there is no such topic, or it has no such partition (3).
 	ErrUnknownTopicOrPartition = errors.New("unknown topic or partition")

@@ -46,11 +46,11 @@ const (
 	CommandTags uint8 = 14
 	// CommandTruncate moves the start of a stream: partition u32, version u64, erase u8, key.
 	CommandTruncate uint8 = 15
-	// CommandGroup holds a record of server/group.
+	// CommandGroup holds a record of server/internal/coordination/group.
 	CommandGroup uint8 = 16
 	// CommandMetadata holds a record of server/internal/cluster/meta. It is the only command of shard 0.
 	CommandMetadata uint8 = 17
-	// CommandTransaction holds a record of server/transaction.
+	// CommandTransaction holds a record of server/internal/coordination/transaction.
 	CommandTransaction uint8 = 18
 	// CommandErasure is a step of a stream's erasure: partition u32, first version that stays u64,
 	// step u8 (1 the events are redacted, 2 done), key. Version 0 only orders a purge.

@@ -36,7 +36,7 @@ const (
 	//
 	//	value: level u32
 	RowFeatureLevel byte = 'f'
-	// RowGroup is followed by a key of server/group, which also defines the value.
+	// RowGroup is followed by a key of server/internal/coordination/group, which also defines the value.
 	RowGroup byte = 'g'
 	// RowRecordErasure holds a record's erasure until it is done.
 	//
@@ -92,7 +92,7 @@ const (
 	//	key:   segment u64
 	//	value: the shard's first entry in the segment u64
 	RowSegment byte = 's'
-	// RowTransaction is followed by a transactional id; server/transaction defines the value.
+	// RowTransaction is followed by a transactional id; server/internal/coordination/transaction defines the value.
 	RowTransaction byte = 't'
 	// RowPurgeOrder names the newest entry that reported events of a partition as redacted.
 	//

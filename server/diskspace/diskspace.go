@@ -6,7 +6,7 @@
 // answers that allow less than they need refuse them. A node does not count while it joins, leaves or fills a new disk.
 //
 // When a node counts as full is in log/disk_reserve.go. Offsets that consumers commit are refused as well (submit in
-// server/coordinator); reading, deleting and all other requests of groups work.
+// server/internal/coordination/coordinator); reading, deleting and all other requests of groups work.
 //
 // Promise. Reserve refuses only for a disk that is full, with an error that clients retry; it waits a second at most for
 // each answer. Reserve asks no node while no records come. All methods may be called from any goroutine.

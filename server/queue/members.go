@@ -15,9 +15,9 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // fence begins a new history at r.ends, and takes their rights from the clients that are still running.

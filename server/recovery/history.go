@@ -7,10 +7,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A key identifies a transaction. A producer's transactions are numbered in ascending order.

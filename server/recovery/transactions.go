@@ -12,9 +12,9 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A transaction can be open in a partition or group although its coordinator has already finished

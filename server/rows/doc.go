@@ -1,4 +1,4 @@
-// Package rows encodes the state of server/internal/cluster/meta and server/group: values that consist of numbers
+// Package rows encodes the state of server/internal/cluster/meta and server/internal/coordination/group: values that consist of numbers
 // and strings, and snapshots, which consist of rows.
 //
 // A number is a signed or unsigned varint as in encoding/binary; a string or a list is prefixed with its length as

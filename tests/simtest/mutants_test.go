@@ -238,7 +238,7 @@ var mutants = []mutant{
 		faults: "kill,restart,power", seeds: 20,
 	},
 	{
-		name: "timestamps decide between offset commits", file: "server/group/transaction.go",
+		name: "timestamps decide between offset commits", file: "server/internal/coordination/group/transaction.go",
 		from:   "byDate := !m.config.OffsetsInLogOrder()",
 		to:     "byDate := true",
 		faults: "clock-skew", seeds: 5,

@@ -3,7 +3,7 @@
 //
 // Kafka's clients ask each coordinator themselves. An HTTP client talks to one node, so this package
 // asks the other nodes for it. It checks no permissions; the front end does. Its errors wrap those of
-// internal/apierr and server/group, and all methods may be called concurrently.
+// internal/apierr and server/internal/coordination/group, and all methods may be called concurrently.
 package admin
 
 import (

@@ -9,8 +9,8 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // maxTransactionsBytes is the size after which a response takes no further transaction.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // Clients can create any number of groups, and a topic may have thousands of partitions. Above these numbers

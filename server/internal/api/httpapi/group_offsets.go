@@ -13,9 +13,9 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/api/admin"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 

@@ -3,7 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // DescribeTransactions (key 65), version 0.

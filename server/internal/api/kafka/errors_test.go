@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
@@ -63,7 +63,7 @@ func TestEveryErrorHasACode(t *testing.T) {
 		}
 		return true
 	})
-	for _, path := range []string{"internal/apierr", "server/group", "server/internal/cluster/meta"} {
+	for _, path := range []string{"internal/apierr", "server/internal/coordination/group", "server/internal/cluster/meta"} {
 		folder, names := filepath.Base(path), declared(t, filepath.Join("../../../..", path))
 		if len(names) < 5 {
 			t.Errorf("%s declares %d errors", folder, len(names))

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // InitProducerID (key 22), versions 0 to 5.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // JoinGroup (key 11), versions 0 to 9.

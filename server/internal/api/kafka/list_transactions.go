@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // ListTransactions (key 66), versions 0 to 2.

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // WriteTxnMarkers (key 27), versions 1 and 2.

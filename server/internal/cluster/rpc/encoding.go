@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A Writer builds a message.

@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/replication/transport"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A loopback is a Transport that calls its own handler, or fails with err.

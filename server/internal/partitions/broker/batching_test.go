@@ -12,7 +12,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/streams"

@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // coordinator waits for the node that coordinates a group and is ready to.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 func TestGroupReadsABusyTopicOnce(t *testing.T) {

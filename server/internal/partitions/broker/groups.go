@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // Coordinator returns the node that coordinates a group.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // Clients join the lists of all nodes. While a shard has no coordinator, that list would lack its groups without saying so.

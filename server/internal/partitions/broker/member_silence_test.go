@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // TestSilenceOfAllIsNotPassedOn: when no member is heard, the coordinator may be to blame. The next one gives them a whole session.

@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 // A transaction begins in a partition with its first batch there. A batch that arrives late, when the coordinator has ended the transaction

@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/transaction"
+	"github.com/stela-db/stela/server/internal/coordination/transaction"
 )
 
 // A testProducer writes in transactions, one batch at a time.

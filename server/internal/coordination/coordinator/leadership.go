@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // A leadership is one uninterrupted time as the coordinator of a shard. Answers are sent in the order in which they were

@@ -4,8 +4,8 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // maxCachedTopics bounds the memory of an expressionCache: names of topics, of all expressions together.

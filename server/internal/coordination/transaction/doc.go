@@ -6,6 +6,4 @@
 //
 // Promise. What was answered holds, whichever node coordinates next. A transaction whose end was decided ends everywhere in the same way,
 // also if every node fails meanwhile.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package transaction

@@ -32,6 +32,4 @@
 // Effects.NextTick.
 //
 // The formats of records and rows are in record.go, stored_group.go and consumer_group.go.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package group

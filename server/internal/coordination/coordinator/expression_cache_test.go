@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // TestExpressionCache: matches are remembered until topics change, and expressions that would take too long are refused.

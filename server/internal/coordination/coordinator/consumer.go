@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // topics returns the cluster's topics as they are now.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // commitOffsets adds to each partition its cluster-wide number, so that a deleted topic's offsets are never taken for those

@@ -1,13 +1,11 @@
 // Package coordinator runs the consumer groups of one data shard on the node that leads it, and keeps their state up to
 // date on all others.
 //
-// server/group decides what a request means; this package proposes the resulting records. A response is sent only after the
+// server/internal/coordination/group decides what a request means; this package proposes the resulting records. A response is sent only after the
 // records it depends on are committed. A committed offset is never missed, whichever node has coordinated the group since.
 // apierr.ErrNotCoordinator and ErrCoordinatorLoading mean that nothing was done.
 //
 // Requests are decided on the goroutines of their callers, one at a time. The only goroutine of its own is the timer's.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package coordinator
 
 import (
@@ -24,9 +22,9 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/internal/cluster/clock"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
 // A verifyingCommit is a commit of a transaction that may end before the commit is decided.
