@@ -7,9 +7,9 @@ const (
 	// CallPing has no handler: the error response shows replication/transport that a node is alive.
 	CallPing uint8 = 0
 
-	// CallAppendStream forwards an append to the leader of a stream (server/eventstore).
+	// CallAppendStream forwards an append to the leader of a stream (server/internal/events/eventstore).
 	CallAppendStream uint8 = 1
-	// CallReadStream forwards a read to the leader of a stream (server/eventstore).
+	// CallReadStream forwards a read to the leader of a stream (server/internal/events/eventstore).
 	CallReadStream uint8 = 2
 	// CallReadBatch asks for another replica's copy of a damaged batch (server/internal/partitions/broker).
 	CallReadBatch uint8 = 3
@@ -21,25 +21,25 @@ const (
 	// CallEndTransaction ends a transaction in the partitions and groups that a node leads
 	// (server/internal/partitions/broker).
 	CallEndTransaction uint8 = 6
-	// CallAppendAtomic forwards an append to several streams to their leader (server/eventstore).
+	// CallAppendAtomic forwards an append to several streams to their leader (server/internal/events/eventstore).
 	CallAppendAtomic uint8 = 7
-	// CallTruncateStream forwards a truncation to the leader of a stream (server/eventstore).
+	// CallTruncateStream forwards a truncation to the leader of a stream (server/internal/events/eventstore).
 	CallTruncateStream uint8 = 8
 	// CallMoveStreamStart is CallTruncateStream for a copied stream, which has the marker already.
 	CallMoveStreamStart uint8 = 54
 	// CallAppendRepartitioned forwards records that a Kafka producer sent to the wrong partition
-	// (server/eventstore).
+	// (server/internal/events/eventstore).
 	CallAppendRepartitioned uint8 = 97
-	// CallPartitionEnd asks the leader of a partition for its high watermark (server/eventstore).
+	// CallPartitionEnd asks the leader of a partition for its high watermark (server/internal/events/eventstore).
 	CallPartitionEnd uint8 = 9
 	// CallConvert asks the leader of a partition to check or index its records for a conversion to
-	// an event store (server/conversion).
+	// an event store (server/internal/events/conversion).
 	CallConvert uint8 = 10
-	// CallListStreams asks the leader of a partition for the keys of its streams (server/eventstore).
+	// CallListStreams asks the leader of a partition for the keys of its streams (server/internal/events/eventstore).
 	CallListStreams uint8 = 12
 	// CallErasureStatus asks the leader of a stream how far its erasure is (server/internal/partitions/broker).
 	CallErasureStatus uint8 = 13
-	// CallPurgeReport asks a node how far it has purged a shard's erased events (server/erasure).
+	// CallPurgeReport asks a node how far it has purged a shard's erased events (server/internal/events/erasure).
 	CallPurgeReport uint8 = 14
 	// CallEraseRecords asks a partition's leader to erase records by position, or how far that is (server/internal/partitions/broker).
 	CallEraseRecords uint8 = 63

@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // logStarts has the first local offset of each partition of a shard that is not deleted.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // An Original is a topic in a backup. The cluster may have deleted it since, and given its name to another.

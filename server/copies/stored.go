@@ -16,7 +16,7 @@ import (
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // A Position is where a topic has a record.

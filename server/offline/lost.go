@@ -12,10 +12,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
 	"github.com/stela-db/stela/server/recovery"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // parallelQuestions is how many partitions are compared at once, since the successor is a region away.

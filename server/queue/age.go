@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // One status reads maxSearchBytes of a partition at most, and maxRefineBytes after it has an age to report.

@@ -7,7 +7,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // maxCountBytes is how much of a partition one status reads to count delayed records.

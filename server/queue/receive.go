@@ -16,9 +16,9 @@ import (
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/patience"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // attemptTimeout bounds how long one shard may hold up the records of the others.

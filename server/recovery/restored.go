@@ -9,9 +9,9 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // A Restored is the index of a node that was restored from a backup. Its shards agree with each other,

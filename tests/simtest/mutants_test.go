@@ -268,13 +268,13 @@ var mutants = []mutant{
 		faults: "kill,restart", seeds: 2,
 	},
 	{
-		name: "a condition ignores events that are not applied yet", file: "server/streams/atomic.go",
+		name: "a condition ignores events that are not applied yet", file: "server/internal/events/streams/atomic.go",
 		from:   "return sq.tail.Check(p, batch.atomic.Condition, end)",
 		to:     "return nil",
 		faults: "slow-disk", seeds: 2,
 	},
 	{
-		name: "a condition conflicts with any tag", file: "server/eventstore/atomic.go",
+		name: "a condition conflicts with any tag", file: "server/internal/events/eventstore/atomic.go",
 		from:   "tags.NewCondition(*request.FailIf,",
 		to:     "tags.NewCondition(tags.Query{Items: []tags.Item{{Types: request.FailIf.Items[0].Types}}},",
 		faults: "kill", seeds: 2,
@@ -286,7 +286,7 @@ var mutants = []mutant{
 		faults: "lost-index", seeds: 4,
 	},
 	{
-		name: "an erasure is done without the nodes that are down", file: "server/erasure/report.go",
+		name: "an erasure is done without the nodes that are down", file: "server/internal/events/erasure/report.go",
 		from:   `return report{problem: "it does not respond"}`,
 		to:     "return report{purged: 1 << 62}",
 		faults: "power,partition", seeds: 4,

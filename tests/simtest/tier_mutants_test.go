@@ -27,7 +27,7 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: the retry of a cold event is not recognized", file: "server/streams/compare.go",
+		name: "tier: the retry of a cold event is not recognized", file: "server/internal/events/streams/compare.go",
 		from:   "case errors.Is(err, apierr.ErrStorage):",
 		to:     "case errors.Is(err, apierr.ErrStorage): if true { return false, nil }",
 		faults: "tier-outage", seeds: 2,
@@ -75,13 +75,13 @@ var tierMutants = []mutant{
 		faults: "tier-copied", seeds: 2,
 	},
 	{
-		name: "gathering: an erasure leaves an original that an earlier one has spared", file: "server/erasure/spared.go",
+		name: "gathering: an erasure leaves an original that an earlier one has spared", file: "server/internal/events/erasure/spared.go",
 		from:   "if run.Index > since || run.First > next {",
 		to:     "if run.First > next {",
 		faults: "gathered-erasure", seeds: 2,
 	},
 	{
-		name: "gathering: an erasure spares an original that differs", file: "server/erasure/spared.go",
+		name: "gathering: an erasure spares an original that differs", file: "server/internal/events/erasure/spared.go",
 		from:   "return bytes.Equal(a, b)",
 		to:     "return a.BaseOffset() == b.BaseOffset()",
 		faults: "gathered-erasure", seeds: 2,

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // A Topic is this node's replica of a topic. server/internal/partitions/broker implements it.

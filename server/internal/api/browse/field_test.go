@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 func TestFields(t *testing.T) {

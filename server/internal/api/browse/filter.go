@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // A Search selects the records that meet all its conditions. Empty fields are no condition.

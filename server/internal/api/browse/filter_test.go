@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 func TestSearchFindsEscapedText(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // A Position lies before an offset of each of some consecutive partitions, so it serves both

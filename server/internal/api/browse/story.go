@@ -11,7 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // These limit the correlation ids that a story follows. An entity that takes part in more

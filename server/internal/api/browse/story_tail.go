@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // maxFollowedPartitions bounds the size of a Tail, which travels with each request.

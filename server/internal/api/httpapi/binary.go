@@ -11,7 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/cloudevents"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
 // attributePrefix is the prefix of attributes in headers (binary mode of the CloudEvents binding for HTTP),

@@ -4,10 +4,10 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/erasure"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/erasure"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // brokerAPI has the broker's functions for streams and health. Tests replace them to produce any result.

@@ -9,8 +9,8 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/copies"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 const versionsPerLookup = 1024

@@ -10,9 +10,9 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/queue"
 )

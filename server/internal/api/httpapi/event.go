@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/tags"
 )
 
 // maxReadDepth bounds the nesting of data that is returned as JSON. It leaves room for the

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // prefersRecords reports whether a read asks for the records of its events, and confirms that in the response.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/api/admin"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // maxTrailingMarkers is the largest lag for which a description checks whether it has any record.

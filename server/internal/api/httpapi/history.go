@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // Cursors, event ids and entity tags are marked with the history in which they were counted. Plain

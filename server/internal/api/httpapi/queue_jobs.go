@@ -18,10 +18,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/queue"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // A list of messages is for finding one, so it has only their beginnings.

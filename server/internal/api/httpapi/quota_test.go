@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 

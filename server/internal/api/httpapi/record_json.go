@@ -5,7 +5,7 @@ import (
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/server/internal/api/browse"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // timeLayout is RFC 3339 with milliseconds, the precision of the log.

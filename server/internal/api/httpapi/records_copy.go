@@ -10,9 +10,9 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // maxCopyAttempts bounds how often an upload starts over because its streams have got other events.

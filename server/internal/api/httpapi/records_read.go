@@ -19,9 +19,9 @@ import (
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 const (

@@ -24,9 +24,9 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/copies"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // catchUpTimeout bounds the wait for records that another node has already.

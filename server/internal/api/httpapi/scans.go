@@ -16,8 +16,8 @@ import (
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/internal/api/browse"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/patience"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 const (

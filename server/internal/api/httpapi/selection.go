@@ -8,8 +8,8 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/subscription"
-	"github.com/stela-db/stela/server/tags"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/events/tags"
 )
 
 // parseSelection returns the query that the parameters type and tag, or else query, describe.

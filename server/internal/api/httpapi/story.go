@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // storyCursorKind starts the cursors of stories.

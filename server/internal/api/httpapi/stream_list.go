@@ -12,7 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
 // listCursorKind starts the cursors of stream lists, which tells them from other cursors.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // maxReplayedStreams bounds the streams of one request.

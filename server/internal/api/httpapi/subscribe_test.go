@@ -15,9 +15,9 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/subscription"
-	"github.com/stela-db/stela/server/tags"
 )
 
 // A fixedTopic has one stream whose events all have the same value.

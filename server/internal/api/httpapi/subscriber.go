@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 var errSubscriberGone = errors.New("the subscriber has disconnected or stopped reading")

@@ -13,11 +13,11 @@ import (
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
-	"github.com/stela-db/stela/server/tags"
 )
 
 // appendAtomic appends the events of the body to several streams, all or none.

@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // A Log is the topic _schemas as one node sees it. A topic that does not exist has the zero ID and no records.

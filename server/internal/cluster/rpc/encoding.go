@@ -8,7 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/coordination/transaction"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // A Writer builds a message.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/tags"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/tags"
 )
 
 // The first byte of a response is one of these, or a code from errorCodes.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/patience"
-	"github.com/stela-db/stela/server/streams"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/internal/coordination/transaction"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // A loopback is a Transport that calls its own handler, or fails with err.

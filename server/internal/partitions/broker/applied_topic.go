@@ -13,9 +13,9 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/subscription"
-	"github.com/stela-db/stela/server/tags"
 )
 
 // These bound how much a reader other than a fetch loads before it needs it.

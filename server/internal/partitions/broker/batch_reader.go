@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
 // A batchReader implements eventstore.BatchReader. It keeps the last run, since a joined one may

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
 // A stream as of a moment is a prefix of the stream, even if its events' times are out of order.

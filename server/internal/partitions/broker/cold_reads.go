@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/patience"
-	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tier"
 )
 

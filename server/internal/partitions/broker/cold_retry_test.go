@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // newConvertedCluster has one cold event, whose source is not in the index.

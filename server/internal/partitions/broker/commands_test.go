@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // FuzzCommands feeds the parsers of the commands and rows that belong to producers and streams.

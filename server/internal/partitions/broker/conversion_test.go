@@ -14,12 +14,12 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/conversion"
-	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/events/conversion"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // keyedEvent returns a batch with one event whose value is its id.

@@ -17,7 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/crashdisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/erasure"
+	"github.com/stela-db/stela/server/internal/events/erasure"
 )
 
 // withSecret runs a test on three nodes whose disks hold a secret event of ann and an event of bob.

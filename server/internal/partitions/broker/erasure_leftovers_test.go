@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/erasure"
+	"github.com/stela-db/stela/server/internal/events/erasure"
 )
 
 func TestErasureBelowTheLogStart(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
 // A small topic may take twice its bytes, and 1,500 reads for 22 MB. Half of its history is from the

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/subscription"
-	"github.com/stela-db/stela/server/tags"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/events/tags"
 )
 
 func TestScatteredEventsShareTheReadOfTheirRun(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // An entry stores what its batches lack: the events' versions, tags and append time. A rewrite that

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 // This file is what package queue needs of the broker.

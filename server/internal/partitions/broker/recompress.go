@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // recompress compresses a batch as the topic's compression.type says. Its streams may be nil. Like all that the leader does

@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // TestEveryInvalidRecordIsNamed: clients leave out the records that the answer names and send the others again.

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
 const pageBytes = 4 << 10

@@ -8,12 +8,12 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/patience"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/tags"
 )
 
 // Streams returns the event store, which appends to streams and reads them.

@@ -7,7 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // BatchRoom is what to pass to frame.Pool.GetWithPrefix, so that a batch's frame can become its entry's frame without a copy.

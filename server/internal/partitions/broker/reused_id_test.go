@@ -9,9 +9,9 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
-	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/tags"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/events/tags"
 )
 
 // typedEvents makes an event of each text "KEY ID TYPE DATA".

@@ -9,11 +9,11 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/internal/coordination/coordinator"
 	"github.com/stela-db/stela/server/internal/coordination/transaction"
+	"github.com/stela-db/stela/server/internal/events/erasure"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // A shard is this node's replica of one data shard: sequencer (while leading), state machine, coordinator.

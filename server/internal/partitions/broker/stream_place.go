@@ -2,8 +2,8 @@ package broker
 
 import (
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // PlaceInStream returns the version of the event at an offset and where its stream begins, as this node

@@ -12,8 +12,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/eventstore"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 func (n *testNode) append(key string, expected Expected, ids ...string) (eventstore.AppendResult, error) {

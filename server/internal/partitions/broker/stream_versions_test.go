@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/index"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // TestVersionsAreDense has the state machine of a node that was stopped advance streams in one Apply after the other.

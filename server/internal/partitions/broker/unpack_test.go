@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
 // TestUnpackedRecordsAreLetGo: a queued batch must not keep in memory what it was decompressed to, which no limit counts.

@@ -17,8 +17,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // The tests use one partition of one shard.

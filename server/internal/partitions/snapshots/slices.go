@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
-	"github.com/stela-db/stela/server/streams"
 )
 
 // parallelSlices is how many slices' commands are downloaded at the same time.

@@ -1,0 +1,257 @@
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/cluster/rpc"
+	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
+)
+
+// A dead letter may have a copy of an erased event, or a worker's error that quotes it. The leader
+// searches its own replicas of the dead-letter topics for such letters, and their leaders erase them by
+// position. Those erasures search in turn, for a queue may consume the letters of another.
+
+// lettersPerCall bounds the erasures that one entry starts.
+const lettersPerCall = 1000
+
+// lettersDetail precedes the status of the letters that an erasure waits for.
+const lettersDetail = "erasing dead letters: "
+
+var errLettersWait = errors.New("dead letters quote the events, and erasing them has to wait until every node runs this release without --hold-feature-level")
+
+// A Partition is this node's replica of a partition in any shard.
+type Partition interface {
+	// CatchUp returns the replica's offsets once it has all that was acknowledged before the call.
+	CatchUp(ctx context.Context) (start, end record.Offset, err error)
+	// Scan calls visit for the records from one offset to before another, until it returns false.
+	Scan(ctx context.Context, from, to record.Offset, visit func(*subscription.Event) bool) error
+	// EraseRecords starts the erasures that have not been started. It returns the status of the first
+	// one that is not done.
+	EraseRecords(ctx context.Context, records []layout.ErasedRecord) (Status, error)
+}
+
+// foundLetters are the letters that one erasure waits for.
+type foundLetters struct {
+	redacted record.Index // of the erasure; another value needs another search
+	left     map[record.Partition][]layout.ErasedRecord
+}
+
+// letterTopics remembers which topics the letters in a partition are about, so that later searches read
+// only a part of it, or nothing.
+type letterTopics struct {
+	end    record.Offset // the letters before it are known
+	ranges map[string]offsetRange
+}
+
+// eraseLetters returns the erasures whose dead letters are erased. All nodes must have purged their
+// events, because only then has each stored the letters that it made before the redaction.
+func (l *leader) eraseLetters(ctx context.Context, erasures []layout.Erasure) (done []layout.Erasure, waitsFor string, failure error) {
+	known, unsearched := l.letters, map[record.Partition][]*layout.Erasure{}
+	l.letters = map[string]*foundLetters{}
+	for i := range erasures {
+		if e := &erasures[i]; known[e.Name()] != nil && known[e.Name()].redacted == e.Redacted {
+			l.letters[e.Name()] = known[e.Name()]
+		} else {
+			unsearched[e.Partition] = append(unsearched[e.Partition], e)
+		}
+	}
+	if len(unsearched) > 0 {
+		failure = l.findLetters(ctx, unsearched)
+	}
+	for _, e := range erasures {
+		found := l.letters[e.Name()]
+		if found == nil {
+			continue
+		}
+		detail, err := l.awaitLetters(ctx, found)
+		if waitsFor, failure = cmp.Or(waitsFor, detail), cmp.Or(failure, err); len(found.left) == 0 {
+			done = append(done, e)
+		}
+	}
+	return done, waitsFor, failure
+}
+
+// awaitLetters starts the erasures of letters, and drops those that are done.
+func (l *leader) awaitLetters(ctx context.Context, found *foundLetters) (waitsFor string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
+	defer cancel()
+	for id, letters := range found.left {
+		topic, _ := l.View().Partition(id)
+		if topic == nil { // The next search takes the deletion into account.
+			found.redacted = 0
+			return "", nil
+		}
+		p, err := l.Partition(id)
+		if err != nil {
+			return "", err
+		}
+		var pending []layout.ErasedRecord
+		for part := range slices.Chunk(letters, lettersPerCall) {
+			status, err := p.EraseRecords(ctx, part)
+			if err != nil {
+				return "", fmt.Errorf("erase dead letters: %w", err)
+			}
+			if !status.Done { // A letter in this shard reports what the last round has found here.
+				pending, waitsFor = append(pending, part...), lettersDetail+strings.TrimPrefix(status.Detail, lettersDetail)
+			}
+		}
+		if found.left[id] = pending; pending == nil {
+			delete(found.left, id)
+		}
+	}
+	return waitsFor, nil
+}
+
+// A letterSearch finds the letters about the erasures in one partition.
+type letterSearch struct {
+	*leader
+	topic    string
+	number   int32
+	erasures []*layout.Erasure
+	found    map[*layout.Erasure]*foundLetters
+
+	// These two are read from the index when the first letter about the partition needs them.
+	byOffset map[record.Offset]*layout.Erasure
+	ends     map[string]target // by key: the stream's last erased event
+}
+
+// findLetters adds the erasures to l.letters, unless it fails.
+func (l *leader) findLetters(ctx context.Context, byPartition map[record.Partition][]*layout.Erasure) error {
+	view, err := l.Shard.ConfirmedView(ctx) // A dead-letter topic may just have been created.
+	if err != nil {
+		return err
+	}
+	var searches []*letterSearch
+	found := map[*layout.Erasure]*foundLetters{}
+	for id, erasures := range byPartition {
+		for _, e := range erasures {
+			found[e] = &foundLetters{e.Redacted, map[record.Partition][]layout.ErasedRecord{}}
+		}
+		if topic, number := view.Partition(id); topic != nil {
+			searches = append(searches, &letterSearch{leader: l, topic: topic.Name, number: number, erasures: erasures, found: found})
+		}
+	}
+	for topic := range view.Topics() {
+		if !topic.Options.TakesDeadLetters || topic.Options.EventStore {
+			continue
+		}
+		for _, info := range topic.Partitions {
+			if err := l.searchPartition(ctx, view, info.Partition, searches); err != nil {
+				return fmt.Errorf("search the dead letters: %w", err)
+			}
+		}
+	}
+	for e, letters := range found {
+		l.letters[e.Name()] = letters
+	}
+	return nil
+}
+
+func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record.Partition, searches []*letterSearch) error {
+	p, err := l.Partition(id)
+	if err != nil {
+		return err
+	}
+	start, end, err := p.CatchUp(ctx)
+	if err != nil {
+		return err
+	}
+	known := l.letterTopics[id]
+	if known == nil {
+		known = &letterTopics{ranges: map[string]offsetRange{}}
+		l.letterTopics[id] = known
+	}
+	if err := known.extend(ctx, p, start, end); err != nil {
+		return err
+	}
+	for _, s := range searches {
+		offsets := known.ranges[s.topic]
+		if err := s.scan(ctx, view, p, id, max(start, offsets.from), offsets.to); err != nil {
+			return err
+		}
+		for _, e := range s.erasures {
+			// Letters that retention has removed cannot be searched, but their bytes may remain. Erasing the
+			// last of them purges all. The erasures of letters leave that out, or they would wait for each other.
+			if topic, _ := view.Partition(e.Partition); start > 0 && topic.Options.EventStore && view.Supports(meta.ErasedRecords) {
+				s.add(e, layout.ErasedRecord{Partition: id, Offset: start - 1})
+			}
+		}
+	}
+	return nil
+}
+
+func (t *letterTopics) extend(ctx context.Context, p Partition, start, end record.Offset) error {
+	return p.Scan(ctx, max(start, t.end), end, func(e *subscription.Event) bool {
+		if subject, ok := delivery.SubjectOf(&record.Record{Headers: e.Headers}); ok {
+			offsets, known := t.ranges[subject.Topic]
+			if !known {
+				offsets.from = e.Offset
+			}
+			t.ranges[subject.Topic] = offsetRange{offsets.from, e.Offset + 1}
+		}
+		t.end = e.Offset + 1
+		return true
+	})
+}
+
+func (s *letterSearch) add(e *layout.Erasure, letter layout.ErasedRecord) {
+	left := s.found[e].left
+	left[letter.Partition] = append(left[letter.Partition], letter)
+}
+
+func (s *letterSearch) scan(ctx context.Context, view *meta.View, p Partition, id record.Partition, from, to record.Offset) (failure error) {
+	source := s.erasures[0].Partition
+	err := p.Scan(ctx, from, to, func(event *subscription.Event) bool {
+		letter := record.Record{Key: event.Key, Value: event.Value, Headers: event.Headers}
+		subject, ok := delivery.SubjectOf(&letter)
+		if !ok || subject.Topic != s.topic || subject.Partition != s.number || id == source && subject.Offset >= event.Offset {
+			return true
+		}
+		var e *layout.Erasure
+		switch e, failure = s.erasureOf(letter.Key, subject.Offset); {
+		case e == nil:
+		case view.Supports(meta.ErasedRecords): // Even a letter that quotes nothing may have had an uncommitted twin that did.
+			s.add(e, layout.ErasedRecord{Partition: id, Offset: event.Offset, Timestamp: event.Timestamp})
+		case delivery.RedactLetter(&letter, keepsCopy(view, id, subject)):
+			failure = errLettersWait
+		}
+		return failure == nil
+	})
+	return cmp.Or(err, failure)
+}
+
+// erasureOf returns the erasure that covers the subject of a letter, or nil. Only the key of a copy
+// identifies a record that was removed before its topic became an event store.
+func (s *letterSearch) erasureOf(key []byte, offset record.Offset) (*layout.Erasure, error) {
+	if s.byOffset == nil {
+		s.byOffset, s.ends = map[record.Offset]*layout.Erasure{}, map[string]target{}
+		for _, e := range s.erasures {
+			if e.OfRecord {
+				s.byOffset[e.Offset()] = e
+			} else if err := s.eachEvent(e, 0, func(at record.Offset) { s.byOffset[at], s.ends[string(e.Key)] = e, target{at, e} }); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if last, ok := s.ends[string(key)]; ok && key != nil && offset <= last.offset {
+		return last.erasure, nil
+	}
+	return s.byOffset[offset], nil
+}
+
+// keepsCopy reports whether the queue that has stored a letter in a partition asks for such copies.
+func keepsCopy(view *meta.View, letters record.Partition, subject delivery.Subject) bool {
+	source := view.TopicByName(subject.Topic)
+	target, _ := view.Partition(letters)
+	g := view.Group(subject.Queue)
+	return source != nil && target != nil && g.KeepsCopiesOf(source) && g.Options.DeadLetterTopic == target.Name
+}
