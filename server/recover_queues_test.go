@@ -9,9 +9,9 @@ import (
 
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // drainQueue accepts the messages of a queue on the topic t, and returns how many there were.

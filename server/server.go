@@ -36,8 +36,8 @@ import (
 	"github.com/stela-db/stela/server/internal/cluster/membership"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // segmentReserve is the part of a segment that the largest batch leaves free: for headers, and for the commands beside it.

@@ -89,37 +89,37 @@ const (
 	// CallNodeReport asks a node for its readiness, disk space and traffic (server/internal/api/admin).
 	CallNodeReport uint8 = 31
 
-	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/queue).
+	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/internal/queues/queue).
 	CallQueueReceive uint8 = 32
-	// CallQueueReceiveBusy is CallQueueReceive for a worker that says whether it is busy (server/queue).
+	// CallQueueReceiveBusy is CallQueueReceive for a worker that says whether it is busy (server/internal/queues/queue).
 	CallQueueReceiveBusy uint8 = 48
-	// CallQueueNotes is CallQueueAcknowledge with errors and retry times (server/queue).
+	// CallQueueNotes is CallQueueAcknowledge with errors and retry times (server/internal/queues/queue).
 	CallQueueNotes uint8 = 49
-	// CallQueueSurvey asks a node what a Kafka worker has locked there (server/queue).
+	// CallQueueSurvey asks a node what a Kafka worker has locked there (server/internal/queues/queue).
 	CallQueueSurvey uint8 = 50
-	// CallQueueAcknowledge forwards acknowledgements to a shard's leader (server/queue).
+	// CallQueueAcknowledge forwards acknowledgements to a shard's leader (server/internal/queues/queue).
 	CallQueueAcknowledge uint8 = 33
-	// CallQueueStatus asks a shard's leader for the backlog of queues (server/queue).
+	// CallQueueStatus asks a shard's leader for the backlog of queues (server/internal/queues/queue).
 	CallQueueStatus uint8 = 34
-	// CallQueueLocate asks a shard's leader for the offsets at a time (server/queue).
+	// CallQueueLocate asks a shard's leader for the offsets at a time (server/internal/queues/queue).
 	CallQueueLocate uint8 = 35
-	// CallQueueRevive asks a shard's leader to deliver settled records again (server/queue).
+	// CallQueueRevive asks a shard's leader to deliver settled records again (server/internal/queues/queue).
 	CallQueueRevive uint8 = 36
-	// CallQueueMembers asks a group's coordinator who uses the name (server/queue).
+	// CallQueueMembers asks a group's coordinator who uses the name (server/internal/queues/queue).
 	CallQueueMembers uint8 = 37
-	// CallQueueCancel asks a shard's leader to settle a record that waits (server/queue).
+	// CallQueueCancel asks a shard's leader to settle a record that waits (server/internal/queues/queue).
 	CallQueueCancel uint8 = 44
-	// CallQueueReport is CallQueueStatus with the totals of removed and cancelled records (server/queue).
+	// CallQueueReport is CallQueueStatus with the totals of removed and cancelled records (server/internal/queues/queue).
 	CallQueueReport uint8 = 45
-	// CallQueueCensus is CallQueueReport with the number of offsets that were not searched for delays (server/queue).
+	// CallQueueCensus is CallQueueReport with the number of offsets that were not searched for delays (server/internal/queues/queue).
 	CallQueueCensus uint8 = 64
-	// CallQueueList asks a shard's leader which offsets a queue has not settled (server/queue).
+	// CallQueueList asks a shard's leader which offsets a queue has not settled (server/internal/queues/queue).
 	CallQueueList uint8 = 46
-	// CallQueueCopy asks a shard's leader to append a copy of a record from its own replica (server/queue).
+	// CallQueueCopy asks a shard's leader to append a copy of a record from its own replica (server/internal/queues/queue).
 	CallQueueCopy uint8 = 47
-	// CallQueueProgress asks a shard's leader which records a queue has settled (server/queue).
+	// CallQueueProgress asks a shard's leader which records a queue has settled (server/internal/queues/queue).
 	CallQueueProgress uint8 = 110
-	// CallQueueAdopt gives a queue the progress that it has made in the original of a partition (server/queue).
+	// CallQueueAdopt gives a queue the progress that it has made in the original of a partition (server/internal/queues/queue).
 	CallQueueAdopt uint8 = 111
 
 	// CallBackupStatus asks a node how far its continuous backup is (server/backup).

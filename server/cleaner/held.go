@@ -9,8 +9,8 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // maxCompactionHold is for how long a queue may keep a record from compaction before that counts as a Hold.

@@ -7,9 +7,9 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/copies"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/erasure"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // A Stored describes a topic of the directory to a cluster that may have erased some of it since.

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // A Group is a consumer group or a queue that reads a topic.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // reconcileQueues moves each queue back to the end of a partition that ends before its position.

@@ -159,7 +159,7 @@ var tierMutants = []mutant{
 		faults: "tier-capacity", seeds: 1,
 	},
 	{
-		name: "tier: a queue settles what it cannot download", file: "server/queue/reader.go",
+		name: "tier: a queue settles what it cannot download", file: "server/internal/queues/queue/reader.go",
 		from:   "if got.Loading && offset >= got.Next {",
 		to:     "if got.Loading && offset >= got.Next { if true { return delivery.Stored{First: got.HighWatermark}, nil }",
 		faults: "tier-outage", seeds: 2,

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // errInternal is wrapped by errors that should not happen.

@@ -20,8 +20,8 @@ import (
 	"github.com/stela-db/stela/server/internal/cluster/membership"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // DefaultRequestTimeout outlasts an election with the default heartbeat timeout.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // maxQueueMetrics is how many queues of one node get metrics.

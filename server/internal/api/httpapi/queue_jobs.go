@@ -20,8 +20,8 @@ import (
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // A list of messages is for finding one, so it has only their beginnings.

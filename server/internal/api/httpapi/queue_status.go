@@ -7,8 +7,8 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 type (

@@ -9,12 +9,12 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // Errors of requests that this package rejects without asking the broker.

@@ -17,8 +17,8 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // Config is the configuration of a Server. Close closes the listeners and leaves the rest open.

@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 // ShareFetch (key 78), versions 1 to 2.

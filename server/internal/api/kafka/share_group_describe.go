@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/internal/coordination/group"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // ShareGroupDescribe (key 77), version 1.

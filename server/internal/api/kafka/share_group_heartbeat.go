@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // ShareGroupHeartbeat (key 76), version 1.

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // DescribeShareGroupOffsets (key 90), versions 0 to 1.

@@ -12,8 +12,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/queue"
 )
 
 var (

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // A dead letter may have a copy of an erased event, or a worker's error that quotes it. The leader

@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 const headerSpecVersion = "ce_specversion"

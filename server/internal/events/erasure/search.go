@@ -7,8 +7,8 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/events/streams"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // A search finds the dead batches of event stores in one segment.

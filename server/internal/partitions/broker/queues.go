@@ -8,9 +8,9 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // This file is what package queue needs of the broker.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // NewHolder returns an identity for the locks of a worker. It is random, so that no leader takes a

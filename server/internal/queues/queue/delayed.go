@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // maxCountBytes is how much of a partition one status reads to count delayed records.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // backlogTimeout bounds the counting before a change, which must also work while a partition has no leader.

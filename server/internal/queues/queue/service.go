@@ -13,10 +13,10 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 

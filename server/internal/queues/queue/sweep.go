@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 // runSweeps sweeps after each change of the metadata or of a leader, at most once per retryPause.

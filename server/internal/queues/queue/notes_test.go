@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
 func TestWhichNotesAreInvalid(t *testing.T) {

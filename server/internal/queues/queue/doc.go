@@ -13,6 +13,4 @@
 // Fetch and Heartbeat serve Kafka's clients, which find the right node themselves. The other methods
 // work on any node. The front ends check the permissions for requests, and this package those for what
 // the nodes do on behalf of a queue. All methods may be called concurrently.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package queue

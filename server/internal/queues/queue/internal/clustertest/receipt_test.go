@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/internal/queues/queue"
 )
 
 // FuzzParseReceipt: a receipt has one spelling, by which responses list it, and an offset that cannot overflow.

@@ -13,6 +13,4 @@
 // all commands of a State in order, and discard the State as soon as one fails.
 //
 // The package does no I/O, and a State must not be used concurrently. Package queue runs it.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package delivery

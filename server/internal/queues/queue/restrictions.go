@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/queues/delivery"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
