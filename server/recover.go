@@ -17,7 +17,7 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/internal/recovery"
 	"github.com/stela-db/stela/server/tier"
 )
 

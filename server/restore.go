@@ -20,8 +20,8 @@ import (
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/recovery"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/recovery"
 	"github.com/stela-db/stela/server/tier"
 )
 

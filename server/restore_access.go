@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/internal/recovery"
 )
 
 // ErrRevocationsUnknown is wrapped if a restore cannot tell which access was revoked after its point.

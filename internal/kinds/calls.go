@@ -59,9 +59,9 @@ const (
 	CallFeatureLevel uint8 = 19
 	// CallClock asks for a node's time of day (server/internal/cluster/clock).
 	CallClock uint8 = 20
-	// CallDiskSpace asks how many bytes of new records a node's disk can take (server/diskspace).
+	// CallDiskSpace asks how many bytes of new records a node's disk can take (server/internal/disk/diskspace).
 	CallDiskSpace uint8 = 24
-	// CallDiskPressure asks how urgently a node needs the space of dead records (server/diskspace).
+	// CallDiskPressure asks how urgently a node needs the space of dead records (server/internal/disk/diskspace).
 	CallDiskPressure uint8 = 58
 	// CallTierProbe asks whether a node can read a byte of an object in its tier.
 	CallTierProbe uint8 = 70

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/internal/recovery"
 )
 
 // parallelQuestions is how many partitions are compared at once, since the successor is a region away.

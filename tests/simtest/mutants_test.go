@@ -153,13 +153,13 @@ var mutants = []mutant{
 		faults: "partition,power-all,kill", seeds: 20,
 	},
 	{
-		name: "segments are removed that partitions still need", file: "server/cleaner/liveness.go",
+		name: "segments are removed that partitions still need", file: "server/internal/disk/cleaner/liveness.go",
 		from:   "; found != isGone {",
 		to:     "; false && found != isGone {",
 		faults: "lost-disk,restart", seeds: 20,
 	},
 	{
-		name: "a restore does not fence the clients", file: "server/recovery/restored.go",
+		name: "a restore does not fence the clients", file: "server/internal/recovery/restored.go",
 		from: "return r.fence()",
 		to:   "return nil",
 		test: "./tests/simtest TestClientsOutliveARollback",
@@ -244,13 +244,13 @@ var mutants = []mutant{
 		faults: "clock-skew", seeds: 5,
 	},
 	{
-		name: "a recovery leaves orphaned transactions open", file: "server/recovery/transactions.go",
+		name: "a recovery leaves orphaned transactions open", file: "server/internal/recovery/transactions.go",
 		from:   "\t\tif t.orphaned {",
 		to:     "\t\tif false {",
 		faults: "restored-backup", seeds: 10,
 	},
 	{
-		name: "a recovery does not list torn transactions", file: "server/recovery/transactions.go",
+		name: "a recovery does not list torn transactions", file: "server/internal/recovery/transactions.go",
 		from:   "listed.Torn = len(listed.Incomplete) > 0 || listed.PartsUnknown",
 		to:     "listed.Torn = false",
 		faults: "restored-backup", seeds: 10,
@@ -334,7 +334,7 @@ var mutants = []mutant{
 		faults: "restart", seeds: 4,
 	},
 	{
-		name: "queue: the cleaner removes records that are held back", file: "server/cleaner/held.go",
+		name: "queue: the cleaner removes records that are held back", file: "server/internal/disk/cleaner/held.go",
 		from:   "free = min(free, first)",
 		to:     "_ = first",
 		faults: "restart", seeds: 4,
@@ -454,7 +454,7 @@ var mutants = []mutant{
 		faults: withCarelessNodes, seeds: 10,
 	},
 	{
-		name: "careless nodes: the disk of a joiner counts", file: "server/diskspace/diskspace.go",
+		name: "careless nodes: the disk of a joiner counts", file: "server/internal/disk/diskspace/diskspace.go",
 		from:   "if !m.config.Replication.DependsOn(peer) {",
 		to:     "if false {",
 		faults: withCarelessNodes, seeds: 10,

@@ -33,13 +33,13 @@ var takeOverMutants = []mutant{
 		faults: withTakeOver, seeds: 12,
 	},
 	{
-		name: "take-over: a quick recovery does not keep the newest runs", file: "server/recovery/truncate.go",
+		name: "take-over: a quick recovery does not keep the newest runs", file: "server/internal/recovery/truncate.go",
 		from:   "row.HighWatermark = max(row.HighWatermark, last.Last+1)",
 		to:     "row.HighWatermark = min(row.HighWatermark, last.Last+1)",
 		faults: withTakeOver, seeds: 2,
 	},
 	{
-		name: "take-over: a quick recovery ignores transactions", file: "server/recovery/transactions.go",
+		name: "take-over: a quick recovery ignores transactions", file: "server/internal/recovery/transactions.go",
 		from:   "r.TrustsIndex && !r.hasTransactional && len(c.states)+len(c.suspects) == 0",
 		to:     "r.TrustsIndex",
 		faults: withTakeOver, seeds: 20,

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/rows"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/rows"
 )
 
 // maxAccessRows bounds the ACLs, credentials and quotas of a cluster: every node has them in memory.

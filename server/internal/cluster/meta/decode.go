@@ -1,6 +1,6 @@
 package meta
 
-import "github.com/stela-db/stela/server/rows"
+import "github.com/stela-db/stela/server/internal/rows"
 
 // A decoder reads what the append functions of this package write.
 type decoder struct{ rows.Decoder }

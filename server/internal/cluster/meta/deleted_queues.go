@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // A worker declares its queue at each start, so it brings a deleted queue back. The metadata therefore keeps

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // producersPerMillisecond is far more ids than a cluster hands out. A history whose ids start from the

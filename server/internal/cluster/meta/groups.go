@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/rows"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/rows"
 )
 
 const (

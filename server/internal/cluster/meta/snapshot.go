@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/rows"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/rows"
 )
 
 // Rows calls visit for every row of the state, in the order of their keys; it stops at the first error.

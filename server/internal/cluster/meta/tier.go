@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // The configs of tiered topics.

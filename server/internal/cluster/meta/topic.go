@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/rows"
 	"github.com/stela-db/stela/server/internal/security/access"
-	"github.com/stela-db/stela/server/rows"
 )
 
 // A Topic is one topic. It is immutable.

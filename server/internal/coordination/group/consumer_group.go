@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // A consumerGroup is the replicated part of a group of the newer protocol (KIP-848): the coordinator assigns the partitions.

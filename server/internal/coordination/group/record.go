@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // The kinds of records. A record starts with its kind and the group's name. Numbers are varints, strings are prefixed with their length.

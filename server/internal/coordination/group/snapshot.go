@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // Rows calls visit for every row of the replicated state, in a fixed order; it stops at the first error.

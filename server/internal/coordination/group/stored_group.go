@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // A storedGroup is the replicated part of a group: the members of the last generation for which the

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // Offsets that a producer commits in a transaction are kept beside the group's own until the transaction ends: then they take the place of

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // A stateRecord replaces the state of a transactional id if that still has the revision from which the coordinator decided. A decision on an

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file lets server/recovery read and write the state of transactional ids on a stopped node.
+// This file lets server/internal/recovery read and write the state of transactional ids on a stopped node.
 
 // A RecordFilter follows the records of one shard's log and drops those that changed nothing,
 // because they were decided on an outdated state. The zero value can start at any record.

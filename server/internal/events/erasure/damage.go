@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
 // repair tries to repair a segment. A record with a damaged header can be fetched only if its entry

@@ -19,7 +19,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
 // flip changes a byte of the entry that holds a record, on the node's disk. at returns which one, counted from the entry's

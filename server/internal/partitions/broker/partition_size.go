@@ -7,7 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
 // A partitionSize is the sum of a partition's runs up to an offset. It never changes.

@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/partitions/snapshots"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/internal/recovery"
 )
 
 // A LostRange is what a partition has lost.

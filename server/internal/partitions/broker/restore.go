@@ -7,7 +7,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/internal/recovery"
 )
 
 // Restore takes the place of Start: it fills an empty directory with a backup, as

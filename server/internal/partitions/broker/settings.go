@@ -3,8 +3,8 @@ package broker
 import (
 	"time"
 
-	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 	"github.com/stela-db/stela/server/tier"
 )
 

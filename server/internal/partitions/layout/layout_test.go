@@ -14,7 +14,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
 var compacted = cleaner.Compacted{Through: 6, Tombstones: []cleaner.TombstoneMark{{Before: 7, At: 8}}}

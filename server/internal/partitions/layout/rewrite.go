@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
 // A Rewrite replaces stored runs of a partition with other batches that have the same offsets, some

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // A Cancellation is the result of Cancel. The numbers are sent between nodes.

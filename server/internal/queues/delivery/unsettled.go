@@ -8,7 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 // FirstUnsettled returns the offset below which a queue has settled all records for good. It reads two

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/server/rows"
+	"github.com/stela-db/stela/server/internal/rows"
 )
 
 const (

@@ -10,8 +10,6 @@
 //
 // Promise. Reserve refuses only for a disk that is full, with an error that clients retry; it waits a second at most for
 // each answer. Reserve asks no node while no records come. All methods may be called from any goroutine.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package diskspace
 
 import (

@@ -11,6 +11,4 @@
 //
 // The package does not know what the rows mean. A Decoder never allocates more than the size of its input and never panics: it keeps
 // the first error, which wraps record.ErrCorrupt, and returns zeros after it. It must not be used by several goroutines at the same time.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package rows

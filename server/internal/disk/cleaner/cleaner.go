@@ -17,8 +17,6 @@
 //   - Retention skips a partition while it is being compacted.
 //
 // Each job runs on its own goroutine from Start to Close. It logs errors and retries in its next pass.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package cleaner
 
 import (

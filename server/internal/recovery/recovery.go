@@ -9,8 +9,6 @@
 //
 // The package only changes rows of the index. Its caller takes a snapshot of every shard
 // afterwards. An interrupted Repair can be repeated.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package recovery
 
 import (
