@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/queues/delivery"
@@ -14,7 +14,7 @@ import (
 
 // A Stored describes a topic of the directory to a cluster that may have erased some of it since.
 type Stored struct {
-	copies.Original
+	imports.Original
 	EventStore bool
 	Partitions map[int32]record.Partition // those that have had records
 }
@@ -22,14 +22,14 @@ type Stored struct {
 // laterErasures are what Export leaves out of one topic, although the directory has it.
 type laterErasures struct {
 	streams map[string]int64
-	records map[copies.ErasedRecord]bool
+	records map[imports.ErasedRecord]bool
 	// subjects has the erased records that the topic's dead letters may be about. They name no queue.
 	subjects map[delivery.Subject]bool
 }
 
 // RepeatErasures makes Export redact what a cluster has erased of a topic, as the cluster did. For dead
 // letters, it also asks about the topics that they are about.
-func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Stored) (*copies.Erasures, error)) error {
+func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Stored) (*imports.Erasures, error)) error {
 	topic := r.broker.View().TopicByName(name)
 	if topic == nil || r.erased[name] != nil {
 		return nil
@@ -48,7 +48,7 @@ func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Store
 	if err != nil {
 		return err
 	}
-	later := &laterErasures{streams: found.Streams, records: map[copies.ErasedRecord]bool{}, subjects: map[delivery.Subject]bool{}}
+	later := &laterErasures{streams: found.Streams, records: map[imports.ErasedRecord]bool{}, subjects: map[delivery.Subject]bool{}}
 	for _, erased := range found.Records {
 		later.records[erased] = true
 	}
@@ -61,10 +61,10 @@ func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Store
 // Redacts reports whether RepeatErasures has made Export redact the versions of a stream below before.
 func (r *Reader) Redacts(topic string, key []byte, before int64) bool {
 	later := r.erased[topic]
-	return later != nil && later.streams[copies.HashKey(key)] >= before
+	return later != nil && later.streams[imports.HashKey(key)] >= before
 }
 
-func (r *Reader) findErasedSubjects(ctx context.Context, letters string, ask func(Stored) (*copies.Erasures, error)) error {
+func (r *Reader) findErasedSubjects(ctx context.Context, letters string, ask func(Stored) (*imports.Erasures, error)) error {
 	topics, subjects := map[string]bool{}, r.erased[letters].subjects
 	_, err := r.Export(ctx, letters, func(line *recordline.Record) error {
 		if subject, isLetter := delivery.SubjectOf(line.Content()); isLetter {
@@ -103,9 +103,9 @@ func (r *Reader) eraseLater(topic *meta.Topic, line *recordline.Record) (before 
 	}
 	content, isErased := line.Content(), false
 	if line.Key == nil {
-		isErased = later.records[copies.ErasedRecord{Partition: line.Partition, Offset: line.Offset, Timestamp: line.Timestamp}]
+		isErased = later.records[imports.ErasedRecord{Partition: line.Partition, Offset: line.Offset, Timestamp: line.Timestamp}]
 	} else if len(later.streams) > 0 {
-		if before = later.streams[copies.HashKey(line.Key)]; before > 0 {
+		if before = later.streams[imports.HashKey(line.Key)]; before > 0 {
 			isErased, before, err = r.isBefore(topic, line, before)
 		}
 	}

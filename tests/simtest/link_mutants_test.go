@@ -68,7 +68,7 @@ var linkMutants = []mutant{
 		faults: withShortLink, seeds: 4,
 	},
 	{
-		name: "link: an upload returns erased events", file: "server/copies/matcher.go",
+		name: "link: an upload returns erased events", file: "server/imports/matcher.go",
 		from:   "return MaybeErased, Position{}",
 		to:     "return Missing, Position{}",
 		faults: withShortLink, seeds: 2,

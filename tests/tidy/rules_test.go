@@ -48,8 +48,8 @@ var layers = map[string][]string{
 	"server/internal/api/admin":           {"log/record", "replication/transport", "server/internal/partitions/broker", "server/internal/coordination/group", "server/internal/cluster/membership", "server/internal/cluster/meta", "server/internal/cluster/rpc", "server/internal/coordination/transaction"},
 	"server/backup":                       {"log", "log/index", "log/record", "replication", "server/internal/security/access", "server/internal/disk/cleaner", "server/internal/partitions/layout", "server/internal/cluster/meta", "server/internal/partitions/snapshots", "server/internal/cluster/rpc", "server/internal/events/streams", "server/tier"},
 	"server/internal/cluster/membership":  {"log/record", "replication", "server/internal/cluster/controller", "server/internal/cluster/meta"},
-	"server/offline":                      {"log", "log/index", "log/record", "replication", "server/internal/partitions/broker", "server/internal/api/browse", "server/copies", "server/internal/queues/delivery", "server/internal/events/erasure", "server/internal/partitions/layout", "server/internal/cluster/meta", "server/internal/partitions/producers", "server/internal/recovery", "server/internal/events/subscription", "server/tier"},
-	"server/copies":                       {"log/record", "server/internal/events/streams"},
+	"server/offline":                      {"log", "log/index", "log/record", "replication", "server/internal/partitions/broker", "server/internal/api/browse", "server/imports", "server/internal/queues/delivery", "server/internal/events/erasure", "server/internal/partitions/layout", "server/internal/cluster/meta", "server/internal/partitions/producers", "server/internal/recovery", "server/internal/events/subscription", "server/tier"},
+	"server/imports":                      {"log/record", "server/internal/events/streams"},
 	"server/internal/api/console":         {},
 	"server/internal/api/registry":        {"log/record", "server/internal/security/access", "server/internal/partitions/broker", "server/internal/cluster/meta", "server/internal/events/subscription"},
 	"server/internal/queues/delivery":     {"log/record", "server/internal/cluster/meta", "server/internal/rows"},
@@ -79,7 +79,7 @@ var layers = map[string][]string{
 	"server/internal/api/httpapi": {
 		"log/record", "server/internal/partitions/broker", "server/internal/events/eventstore", "server/internal/security/access", "server/internal/cluster/meta", "server/internal/coordination/group",
 		"server/internal/events/erasure", "server/internal/events/streams", "server/internal/events/subscription", "server/internal/events/tags", "server/internal/api/admin", "server/internal/api/browse", "server/internal/queues/delivery", "server/internal/queues/queue",
-		"server/backup", "server/copies", "server/internal/partitions/layout", "server/internal/cluster/membership", "server/internal/api/registry", "server/tier",
+		"server/backup", "server/imports", "server/internal/partitions/layout", "server/internal/cluster/membership", "server/internal/api/registry", "server/tier",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",
@@ -93,7 +93,7 @@ var layers = map[string][]string{
 	"bench":               {"client"},
 	"bench/matrix":        {"bench", "services"},
 	"bench/peers":         {},
-	"cmd":                 {"server", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/backup", "server/offline", "server/copies", "server/tier"},
+	"cmd":                 {"server", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/backup", "server/offline", "server/imports", "server/tier"},
 	"internal":            {},
 	"internal/link":       {"log/record"},
 	"internal/placed":     {"log/record"},

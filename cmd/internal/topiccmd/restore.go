@@ -20,7 +20,7 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -121,7 +121,7 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	}
 	at := backup.FormatTime(point.Time)
 	c.Label = "from a backup with --at " + at
-	c.Original = copies.Original{Name: name, ID: point.ID}
+	c.Original = imports.Original{Name: name, ID: point.ID}
 	if err := c.chooseGroups(restored, name, at); err != nil {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/transfer"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -28,14 +28,14 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 		if err != nil {
 			return err
 		}
-		return from.RepeatErasures(ctx, name, func(stored offline.Stored) (*copies.Erasures, error) {
+		return from.RepeatErasures(ctx, name, func(stored offline.Stored) (*imports.Erasures, error) {
 			live, err := cluster.Identify(ctx, stored.Name)
 			if err != nil {
 				return nil, err
 			}
 			// Only an event store has erasures, but an ordinary topic may have been converted before its deletion.
 			isDeleted, isNeeded := live.ID != stored.ID && id == backedUp, stored.EventStore || live.EventStore
-			found := &copies.Erasures{}
+			found := &imports.Erasures{}
 			if !isNeeded && (!isDeleted || c.BrokersNamed && !c.HTTPNamed) {
 				return found, nil
 			}
@@ -52,7 +52,7 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 	})
 }
 
-func (c *topicRestore) askErasures(ctx context.Context, cluster *transfer.Cluster, stored offline.Stored, isDeleted bool, found *copies.Erasures) error {
+func (c *topicRestore) askErasures(ctx context.Context, cluster *transfer.Cluster, stored offline.Stored, isDeleted bool, found *imports.Erasures) error {
 	queries := []string{fmt.Sprintf("id=%x", stored.ID[:])}
 	if isDeleted {
 		for numbers := range slices.Chunk(slices.Sorted(maps.Keys(stored.Partitions)), partitionsPerRequest) {
@@ -68,7 +68,7 @@ func (c *topicRestore) askErasures(ctx context.Context, cluster *transfer.Cluste
 		if cli.HTTPStatus(err) == http.StatusNotFound {
 			err = errors.New("the node runs an older release")
 		}
-		var more copies.Erasures
+		var more imports.Erasures
 		if err == nil {
 			err = json.Unmarshal(body, &more)
 		}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 )
 
 // A comparison says which records of the source an open topic lacks. One pass over the source uses it.
@@ -23,7 +23,7 @@ type comparison struct {
 	unproven []bool
 
 	// With Append, a record may be anywhere.
-	matcher *copies.Matcher
+	matcher *imports.Matcher
 	written map[string]bool  // the keys of a compacted topic that get a record
 	skipped map[string]int64 // by key: the lines that may be erased events
 	// isSkipped says that the present line is one of those.
@@ -44,7 +44,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.survey.untimed && !j.target.effective.setsTimes() {
 		j.newer = map[string]int64{}
 	}
-	j.stored = copies.Stored{EventStore: j.isEventStore, SetsTimes: j.target.effective.setsTimes(), Renumbered: true, ErasedInSource: j.survey.erased}
+	j.stored = imports.Stored{EventStore: j.isEventStore, SetsTimes: j.target.effective.setsTimes(), Renumbered: true, ErasedInSource: j.survey.erased}
 	read, partition := int64(0), int32(0)
 	versions := map[string]int64{} // of the next events, in the present partition
 	j.Progress("reading what the topic has", 0, 0)
@@ -135,7 +135,7 @@ func (j *job) findKeptEnds() []int64 {
 
 // lacksInPlace is for a topic that only imports of this source have written to.
 func (c *comparison) lacksInPlace(r *recordline.Record, partition int32) (bool, error) {
-	at := copies.Position{Partition: partition, Offset: r.Offset}
+	at := imports.Position{Partition: partition, Offset: r.Offset}
 	if !r.IsCopy() || r.Offset >= c.keptEnds[partition] {
 		at.Offset = c.next[partition]
 		c.next[partition]++
@@ -147,14 +147,14 @@ func (c *comparison) lacksInPlace(r *recordline.Record, partition int32) (bool, 
 		return true, nil
 	}
 	switch verdict := c.stored.At(r, at); verdict {
-	case copies.Missing: // Writing it again would undo a compaction or a trim.
+	case imports.Missing: // Writing it again would undo a compaction or a trim.
 		c.removed, c.unproven[partition] = c.removed+1, true
-	case copies.Present, copies.MaybeErased:
+	case imports.Present, imports.MaybeErased:
 		c.unseen[partition]--
-		c.present, c.unproven[partition] = c.present+1, verdict == copies.MaybeErased
-	case copies.ReusedID:
+		c.present, c.unproven[partition] = c.present+1, verdict == imports.MaybeErased
+	case imports.ReusedID:
 		return false, c.reusedID(r, at)
-	case copies.Displaced, copies.MaybePresent, copies.BeforeErasure:
+	case imports.Displaced, imports.MaybePresent, imports.BeforeErasure:
 		return false, otherRecords("topic %s has another record at offset %d of partition %d", c.Topic, at.Offset, partition)
 	}
 	return false, nil
@@ -165,24 +165,24 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) (bool,
 	if c.written[string(r.Key)] {
 		return true, nil
 	}
-	verdict, at := c.matcher.Match(r, copies.Position{Partition: partition, Offset: r.Offset})
-	c.isSkipped = c.SkipErased && (verdict == copies.MaybeErased || verdict == copies.BeforeErasure)
+	verdict, at := c.matcher.Match(r, imports.Position{Partition: partition, Offset: r.Offset})
+	c.isSkipped = c.SkipErased && (verdict == imports.MaybeErased || verdict == imports.BeforeErasure)
 	switch {
-	case verdict == copies.Present, verdict == copies.MaybePresent && c.SkipEqual:
+	case verdict == imports.Present, verdict == imports.MaybePresent && c.SkipEqual:
 		c.present++
 		return false, nil
-	case verdict == copies.MaybePresent:
+	case verdict == imports.MaybePresent:
 		return false, command.WithHint(fmt.Errorf("topic %s replaces times, and offset %d of partition %d may be a copy of a line or only look like it, so nothing was imported", c.Topic, at.Offset, at.Partition),
 			"add --skip-equal if you are repeating this import, or else give the topic message.timestamp.type=CreateTime during it")
-	case verdict == copies.ReusedID:
+	case verdict == imports.ReusedID:
 		return false, c.reusedID(r, at)
 	case c.isSkipped:
 		c.skipped[string(r.Key)]++
 		return false, nil
-	case verdict == copies.BeforeErasure:
+	case verdict == imports.BeforeErasure:
 		return false, command.WithHint(fmt.Errorf("stream %.100q was erased, and the input has an event from before that erasure, so nothing was imported", r.Key),
 			"leave such events out with --skip-erased")
-	case verdict == copies.MaybeErased:
+	case verdict == imports.MaybeErased:
 		return false, command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
 			"give it the header ce_id if it is new, or leave such records out with --skip-erased")
 	}
@@ -196,7 +196,7 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) (bool,
 	return true, nil
 }
 
-func (c *comparison) reusedID(r *recordline.Record, at copies.Position) error {
+func (c *comparison) reusedID(r *recordline.Record, at imports.Position) error {
 	return command.WithHint(fmt.Errorf("stream %.100q of topic %s has another event with the same id at offset %d, so nothing was imported", r.Key, c.Topic, at.Offset), "use a new name")
 }
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/offline"
 )
 
@@ -28,7 +28,7 @@ type Request struct {
 	// Groups are the source's consumer groups and queues that are to continue in the topic.
 	Groups []offline.Group
 	// Original identifies the topic that a backup has the source from, and is otherwise zero.
-	Original copies.Original
+	Original imports.Original
 	// SkipErased leaves out the lines that may be erased events of the topic, instead of failing.
 	SkipErased bool
 	// SkipEqual takes equal bytes for the same record in a topic that replaces times, instead of failing.
@@ -69,7 +69,7 @@ type job struct {
 	// These describe an open topic before the first write.
 	ends    []int64
 	counts  []int64 // of the records, by partition
-	stored  copies.Stored
+	stored  imports.Stored
 	lengths map[string]int64 // of the streams with a marker in the source; with KeepVersions and Append, of all
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 )
 
 // A key moves to another partition when its topic grows, and an export has one partition after the other.
@@ -31,7 +31,7 @@ func (j *job) orderKeys(ctx context.Context) error {
 	}
 	passOf := map[int64]int{}
 	for key, records := range moved {
-		if !copies.AssignPasses(records, passOf, maxPasses) {
+		if !imports.AssignPasses(records, passOf, maxPasses) {
 			return command.WithHint(fmt.Errorf("key %.100q is in several partitions of the source, and its times give no clear order, so nothing was imported", key.Key),
 				"keep the partitions in an ordinary topic, or sort the lines yourself and pass them through \"jq -c 'del(.partition, .offset)'\"")
 		}
@@ -44,20 +44,20 @@ func (j *job) orderKeys(ctx context.Context) error {
 }
 
 // findMovedKeys returns the records of the keys that are in several partitions.
-func findMovedKeys(ctx context.Context, source Source) (map[copies.TopicKey][]copies.Sighting, error) {
-	scan := func(visit func(copies.TopicKey, copies.Sighting)) error {
+func findMovedKeys(ctx context.Context, source Source) (map[imports.TopicKey][]imports.Sighting, error) {
+	scan := func(visit func(imports.TopicKey, imports.Sighting)) error {
 		line := int64(0)
 		_, err := source(ctx, func(r *recordline.Record) error {
 			line++
-			if key, s, ok := copies.SightingOf(r, line); ok {
+			if key, s, ok := imports.SightingOf(r, line); ok {
 				visit(key, s)
 			}
 			return nil
 		})
 		return err
 	}
-	seed, partitions, moved := maphash.MakeSeed(), map[uint64]int32{}, map[copies.TopicKey][]copies.Sighting{}
-	err := scan(func(key copies.TopicKey, s copies.Sighting) {
+	seed, partitions, moved := maphash.MakeSeed(), map[uint64]int32{}, map[imports.TopicKey][]imports.Sighting{}
+	err := scan(func(key imports.TopicKey, s imports.Sighting) {
 		hash := maphash.Comparable(seed, key)
 		if first, seen := partitions[hash]; !seen {
 			partitions[hash] = s.Partition
@@ -68,7 +68,7 @@ func findMovedKeys(ctx context.Context, source Source) (map[copies.TopicKey][]co
 	if err != nil || len(moved) == 0 {
 		return nil, err
 	}
-	return moved, scan(func(key copies.TopicKey, s copies.Sighting) {
+	return moved, scan(func(key imports.TopicKey, s imports.Sighting) {
 		if records, ok := moved[key]; ok {
 			moved[key] = append(records, s)
 		}

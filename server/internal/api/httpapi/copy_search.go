@@ -8,7 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 )
@@ -27,7 +27,7 @@ type copySearch struct {
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
 	firstKept  map[record.Offset]int64 // the versions of the candidates that directly follow erased events
-	found      copies.Stored
+	found      imports.Stored
 }
 
 func (c *copySearch) run(ctx context.Context) error {
@@ -35,7 +35,7 @@ func (c *copySearch) run(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", apierr.ErrLeaderNotAvailable, err)
 	}
 	c.expected, c.next, c.firstKept = map[int]record.Offset{}, map[string]int64{}, map[record.Offset]int64{}
-	c.found = copies.Stored{EventStore: true, SetsTimes: c.topic.Options.LogAppendTime}
+	c.found = imports.Stored{EventStore: true, SetsTimes: c.topic.Options.LogAppendTime}
 	if err := c.findCandidates(ctx); err != nil {
 		return err
 	}
@@ -203,13 +203,13 @@ func (c *copySearch) match() error {
 		if !c.records[i].IsCopy() {
 			continue
 		}
-		switch verdict, at := matcher.Match(c.records[i], copies.Position{Partition: c.partition, Offset: int64(c.expected[i])}); {
+		switch verdict, at := matcher.Match(c.records[i], imports.Position{Partition: c.partition, Offset: int64(c.expected[i])}); {
 		case c.stored[i] != nil:
-		case verdict == copies.MaybeErased:
+		case verdict == imports.MaybeErased:
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
-		case verdict == copies.BeforeErasure:
+		case verdict == imports.BeforeErasure:
 			return badRequest("record %d is from before the erasure of its stream; leave it out, or use 'stela topic import --append --skip-erased'", i+1)
-		case verdict != copies.Missing:
+		case verdict != imports.Missing:
 			c.stored[i] = &storedAt{at.Partition, at.Offset}
 		}
 	}

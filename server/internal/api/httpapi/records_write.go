@@ -22,7 +22,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/subscription"
@@ -95,7 +95,7 @@ func newUpload(topic *meta.Topic, records []*recordline.Record) (u *upload, err 
 		}
 	}
 	var unclear []string
-	if u.order, unclear = copies.Order(records); len(unclear) > 0 && (topic.Options.EventStore || topic.Options.Compact) {
+	if u.order, unclear = imports.Order(records); len(unclear) > 0 && (topic.Options.EventStore || topic.Options.Compact) {
 		return nil, badRequest("key %q is in several partitions of the source, and its times give no clear order; sort its lines, and remove their partitions", truncate(slices.Min(unclear)))
 	}
 	return u, nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/copies"
+	"github.com/stela-db/stela/server/imports"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 	"github.com/stela-db/stela/server/internal/security/access"
@@ -24,7 +24,7 @@ func (s *Server) topicErasures(r *httpserver.Request) error {
 	if err := cmp.Or(s.config.Broker.CheckQuorum(), s.config.Broker.ConfirmMetadata(r.Context)); err != nil {
 		return definite(err)
 	}
-	view, original := s.config.Broker.View(), copies.Original{Name: r.Variable("topic")}
+	view, original := s.config.Broker.View(), imports.Original{Name: r.Variable("topic")}
 	if id, err := hex.DecodeString(query["id"]); err == nil && len(id) == len(original.ID) {
 		original.ID = record.TopicID(id)
 	} else if query["id"] != "" {
@@ -32,7 +32,7 @@ func (s *Server) topicErasures(r *httpserver.Request) error {
 	} else if live := view.TopicByName(original.Name); live != nil {
 		original.ID = live.ID
 	}
-	found := copies.Erasures{Streams: map[string]int64{}, Records: []copies.ErasedRecord{}}
+	found := imports.Erasures{Streams: map[string]int64{}, Records: []imports.ErasedRecord{}}
 	if query["deleted"] != "" {
 		err = s.addFormerErasures(r, &found, query["deleted"])
 	} else {
@@ -44,7 +44,7 @@ func (s *Server) topicErasures(r *httpserver.Request) error {
 	return respondValue(r, found)
 }
 
-func (s *Server) addLiveErasures(r *httpserver.Request, found *copies.Erasures, view *meta.View, original copies.Original) error {
+func (s *Server) addLiveErasures(r *httpserver.Request, found *imports.Erasures, view *meta.View, original imports.Original) error {
 	for topic := range view.Topics() {
 		origin := topic.Configs[meta.KeyCopyOrigin]
 		if !topic.Options.EventStore || topic.Name != original.Name && !strings.Contains(origin, `"`+original.String()+`"`) {
@@ -61,7 +61,7 @@ func (s *Server) addLiveErasures(r *httpserver.Request, found *copies.Erasures, 
 			}
 			if topic.ID != original.ID && origin == "" { // Its streams began anew, so the original's events are all older.
 				for hash := range erased.Streams {
-					erased.Streams[hash] = copies.WholeStream
+					erased.Streams[hash] = imports.WholeStream
 				}
 			}
 			addErased(found, number, erased)
@@ -72,7 +72,7 @@ func (s *Server) addLiveErasures(r *httpserver.Request, found *copies.Erasures, 
 
 // addFormerErasures takes partitions as NUMBER:NUMBER_IN_CLUSTER. The cluster has forgotten the name of
 // their topic, so a permission on a name cannot cover them.
-func (s *Server) addFormerErasures(r *httpserver.Request, found *copies.Erasures, partitions string) error {
+func (s *Server) addFormerErasures(r *httpserver.Request, found *imports.Erasures, partitions string) error {
 	if err := s.checkClient(r, access.Describe, access.TheCluster); err != nil {
 		return err
 	}
@@ -91,11 +91,11 @@ func (s *Server) addFormerErasures(r *httpserver.Request, found *copies.Erasures
 	return nil
 }
 
-func addErased(found *copies.Erasures, partition int32, erased layout.Erased) {
+func addErased(found *imports.Erasures, partition int32, erased layout.Erased) {
 	for hash, before := range erased.Streams {
 		found.AddStream(hex.EncodeToString(hash[:]), before)
 	}
 	for _, r := range erased.Records {
-		found.Records = append(found.Records, copies.ErasedRecord{Partition: partition, Offset: int64(r.Offset), Timestamp: r.Timestamp})
+		found.Records = append(found.Records, imports.ErasedRecord{Partition: partition, Offset: int64(r.Offset), Timestamp: r.Timestamp})
 	}
 }

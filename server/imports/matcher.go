@@ -1,4 +1,4 @@
-package copies
+package imports
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-// Package copies decides which lines of an upload or an import a topic already has.
+// Package imports decides which lines of an upload or an import a topic already has.
 //
 // Identity decides. A line is identified by its event id, or as a copy by the offset that it was read
 // from. A line with neither is new, whatever it contains. The exception is a stream with an erasure: there
@@ -7,7 +7,7 @@
 // failover has lost.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
-package copies
+package imports
 
 import (
 	"bytes"
