@@ -174,7 +174,7 @@ $(WEB)/node_modules: $(WEB)/package-lock.json
 
 .PHONY: lint-web
 lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the pages and their tests (needs Node.js)
-	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/internal/api/console services/gateway tests/serializers/javascript
+	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/internal/api/console services/shop/gateway tests/serializers/javascript
 	$(WEB)/node_modules/.bin/tsc --project $(WEB)
 
 .PHONY: tidy
@@ -365,7 +365,7 @@ vulnerable: ## look for known vulnerabilities in the code that the programs reac
 
 .PHONY: services
 services: ## build each order service as a program of its own, such as bin/shop-order
-	$(GO) build -o bin/ ./services/cmd/...
+	$(GO) build -o bin/ ./services/shop/cmd/...
 
 .PHONY: dist
 dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux/amd64 for one platform

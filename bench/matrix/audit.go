@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 )
 

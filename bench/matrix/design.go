@@ -41,7 +41,7 @@ type design struct {
 const (
 	commands = "bench/matrix/cmd/"
 	modules  = "bench/matrix/baseline/"
-	shop     = "services/cmd/shop-"
+	shop     = "services/shop/cmd/shop-"
 )
 
 // designs returns the baselines, and the event-driven services last.
@@ -72,7 +72,7 @@ func designs() []design {
 			{shop + "gateway", baseline.Front},
 		},
 		provider: program{shop + "psp", baseline.Provider}, paymentRole: baseline.Payment,
-		paymentChange: reviseModule("services/payment"), loyaltyChange: loyaltyConsumer(),
+		paymentChange: reviseModule("services/shop/payment"), loyaltyChange: loyaltyConsumer(),
 	}
 	return []design{
 		{monolith, "monolith", "One process with one database. It responds when the order has ended.", nil},

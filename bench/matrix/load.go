@@ -11,10 +11,10 @@ import (
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
 	"github.com/stela-db/stela/services/web"
 )
 

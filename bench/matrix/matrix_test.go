@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
 )
 
 func TestMarksFollowTheData(t *testing.T) {

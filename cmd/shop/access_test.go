@@ -60,7 +60,7 @@ func TestSecuredShop(t *testing.T) {
 }
 
 // await repeats a command until it succeeds.
-func (s *shop) await(what string, run func() (string, error)) {
+func (s *testShop) await(what string, run func() (string, error)) {
 	s.t.Helper()
 	s.cluster.Eventually(what, func(context.Context) error {
 		if said, err := run(); err != nil {

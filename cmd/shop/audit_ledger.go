@@ -11,11 +11,11 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -94,7 +94,7 @@ func readStoppedProvider(dir string, registered provider.Registration, visit fun
 }
 
 func (a *auditCommand) readRunningProvider(ctx context.Context, registered provider.Registration, visit func(provider.Entry)) error {
-	besideGateway, err := services.AddressOf(a.Gateway, psp.Name)
+	besideGateway, err := shop.AddressOf(a.Gateway, psp.Name)
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop/audit"
 )
 
 // restoresOf returns the restores that a stopped node's data has gone through.

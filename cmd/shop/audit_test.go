@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 

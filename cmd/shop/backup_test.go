@@ -12,11 +12,11 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
@@ -72,7 +72,7 @@ func TestProcessBackup(t *testing.T) {
 
 	stale := filepath.Join(s.dir, "stale")
 	s.check(os.Mkdir(stale, 0o700))
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		s.check(os.Rename(filepath.Join(s.data(), role), filepath.Join(stale, role)))
 	}
 	s.runQuietly(&results, "rebuild", "--all", "--from-backup", location, "--at", point)
@@ -102,7 +102,7 @@ func TestProcessBackup(t *testing.T) {
 }
 
 // runQuietly is like runJSON, but allows the progress lines of a slow machine.
-func (s *shop) runQuietly(into any, args ...string) {
+func (s *testShop) runQuietly(into any, args ...string) {
 	s.t.Helper()
 	out, problem, status := s.run(append(args, "-o", "json")...)
 	if status != 0 || json.Unmarshal([]byte(out), into) != nil {
@@ -111,7 +111,7 @@ func (s *shop) runQuietly(into any, args ...string) {
 }
 
 // orderAndAwait waits until an order has ended and the services have nothing left to do.
-func (s *shop) orderAndAwait(id string, quantity int64, want audit.Outcome) {
+func (s *testShop) orderAndAwait(id string, quantity int64, want audit.Outcome) {
 	s.t.Helper()
 	_, _, err := s.submit(gateway.NewOrder{OrderID: id, CustomerID: "ada", Lines: []gateway.NewLine{{SKU: "A", Quantity: quantity}}}, "")
 	s.check(err)
@@ -126,7 +126,7 @@ func (s *shop) orderAndAwait(id string, quantity int64, want audit.Outcome) {
 	})
 }
 
-func (s *shop) checkActions(want map[string]audit.Action) {
+func (s *testShop) checkActions(want map[string]audit.Action) {
 	s.t.Helper()
 	got := map[string]audit.Action{}
 	for _, p := range testshop.Audit(s.t, s.common()...).AfterRestorePoint {

@@ -8,9 +8,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
 )
 
 func newConfirmRestore(g *globalFlags) *cobra.Command {
@@ -39,7 +39,7 @@ func (g *globalFlags) confirmRestore(ctx context.Context, topic string) error {
 			role = t.Writer
 		}
 	}
-	if !slices.Contains(services.Stateful(), role) {
+	if !slices.Contains(shop.Stateful(), role) {
 		return command.Usagef("--topic is %q; name the topic of a service's events, such as %s", topic, event.PaymentEvents)
 	}
 	log, err := client.New(g.config().Client)

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -56,11 +56,11 @@ a stopped service is read from its directory under --data.`,
 // selectedRoles returns the services that were named, or all.
 func selectedRoles(args []string) ([]string, error) {
 	if len(args) == 0 {
-		return services.Stateful(), nil
+		return shop.Stateful(), nil
 	}
 	for _, role := range args {
-		if !slices.Contains(services.Stateful(), role) {
-			return nil, command.Usagef("%q has no state derived from the log; use %s", role, strings.Join(services.Stateful(), ", "))
+		if !slices.Contains(shop.Stateful(), role) {
+			return nil, command.Usagef("%q has no state derived from the log; use %s", role, strings.Join(shop.Stateful(), ", "))
 		}
 	}
 	return args, nil
@@ -118,7 +118,7 @@ func (g *globalFlags) runningService(ctx context.Context, role string) (*framewo
 
 // aliveService is runningService for a request that covers the whole service.
 func (g *globalFlags) aliveService(ctx context.Context, role string) (*framework.Client, error) {
-	address, err := services.AddressOf(g.Gateway, role)
+	address, err := shop.AddressOf(g.Gateway, role)
 	if err != nil {
 		return nil, command.Usage(err)
 	}

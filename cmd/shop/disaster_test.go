@@ -21,10 +21,10 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/tests/testbucket"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
@@ -39,7 +39,7 @@ const (
 
 // A disaster is a shop under load whose cluster backs up to S3.
 type disaster struct {
-	*shop
+	*testShop
 	location  string
 	store     blob.Store
 	load      *load
@@ -50,7 +50,7 @@ type disaster struct {
 // shop carries on.
 func TestDisaster(t *testing.T) {
 	bucket := testbucket.NewSeaweedFS(t)
-	d := &disaster{shop: newShop(t, 3), location: bucket.URL("stela"), load: &load{t: t}}
+	d := &disaster{testShop: newShop(t, 3), location: bucket.URL("stela"), load: &load{t: t}}
 	d.customers = &testshop.Customers{Gateways: []string{d.base}, CancelAt: []string{d.base}}
 	var err error
 	d.store, err = blob.Open(d.location, bucket.Getenv)
@@ -94,7 +94,7 @@ func TestDisaster(t *testing.T) {
 
 // shopRoles returns all roles but the provider, which stands for the outside world.
 func shopRoles() []string {
-	return slices.DeleteFunc(slices.Clone(services.Roles()), func(role string) bool { return role == psp.Name })
+	return slices.DeleteFunc(slices.Clone(shop.Roles()), func(role string) bool { return role == psp.Name })
 }
 
 // runAndStrike runs the load, kills the uploading node on the way, and then destroys the cluster. It
@@ -248,7 +248,7 @@ func (d *disaster) resumeShop(point time.Time) {
 	}
 	check("restored", restored)
 	d.cluster.StartAll()
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		d.check(os.RemoveAll(filepath.Join(d.data(), role)))
 	}
 	d.up(shopRoles()...)
@@ -258,7 +258,7 @@ func (d *disaster) resumeShop(point time.Time) {
 }
 
 // stela runs a command with the nodes' environment, and returns its output.
-func (s *shop) stela(args ...string) []byte {
+func (s *testShop) stela(args ...string) []byte {
 	s.t.Helper()
 	cmd := exec.CommandContext(s.t.Context(), binary("stela"), args...)
 	var stderr strings.Builder
@@ -271,7 +271,7 @@ func (s *shop) stela(args ...string) []byte {
 }
 
 // restore runs 'stela restore', and returns the point that it prints.
-func (s *shop) restore(location, dir string, flags ...string) time.Time {
+func (s *testShop) restore(location, dir string, flags ...string) time.Time {
 	s.t.Helper()
 	var printed struct {
 		Point time.Time

@@ -10,14 +10,14 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/state"
 )
 
 // A service that cannot be shown does not hide the others.
 func TestOneServiceHidesNoOther(t *testing.T) {
-	data, address := t.TempDir(), testport.Loopback(testport.Reserve(t, len(services.Roles()))) // No service runs there.
+	data, address := t.TempDir(), testport.Loopback(testport.Reserve(t, len(shop.Roles()))) // No service runs there.
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		root := newRoot(terminal{Out: &out, Err: &out, Getenv: func(string) (string, bool) { return "", false }})
@@ -31,7 +31,7 @@ func TestOneServiceHidesNoOther(t *testing.T) {
 		t.Errorf("without any state: %v", err)
 	}
 	park := func(role string) *state.Database {
-		database, err := state.Open(services.Config{Data: data}.StateOf(role))
+		database, err := state.Open(shop.Config{Data: data}.StateOf(role))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,10 +15,10 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/order"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/order"
 )
 
 // searchProgressInterval is the time between two lines of progress in the search for addresses.
@@ -105,7 +105,7 @@ func (f *forget) checkLog(ctx context.Context, log *client.Client) error {
 	if _, err := log.Stream(event.OrderCommands, "any").Start(ctx); err != nil && !errors.Is(err, client.ErrStreamNotFound) {
 		return err
 	}
-	if f.Gateway == services.DefaultAddress {
+	if f.Gateway == shop.DefaultAddress {
 		return nil
 	}
 	c := gateway.NewClient(f.Gateway, nil, f.security)

@@ -13,12 +13,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // filesWith searches the directories of the nodes and of the services.
-func (s *shop) filesWith(text string) (files []string) {
+func (s *testShop) filesWith(text string) (files []string) {
 	s.t.Helper()
 	s.check(filepath.WalkDir(s.dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
@@ -39,7 +39,7 @@ func TestForgetCustomer(t *testing.T) {
 	}
 	s := newShop(t, 1)
 	s.cluster.StartAll()
-	s.up(services.Roles()...)
+	s.up(shop.Roles()...)
 	expect := func(status int, want string, args ...string) {
 		t.Helper()
 		if out, problem, got := s.run(args...); got != status || !strings.Contains(out+problem, want) {

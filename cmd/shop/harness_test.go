@@ -17,9 +17,9 @@ import (
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) { os.Exit(testprogram.With(m.Run)) }
 func binary(name string) string { return testprogram.Path(name) }
 
 // A shop is a cluster and the processes of the services that use it.
-type shop struct {
+type testShop struct {
 	t       *testing.T
 	dir     string
 	cluster *testcluster.Cluster
@@ -42,40 +42,40 @@ type shop struct {
 	gateway *gateway.Client
 }
 
-func newShop(t *testing.T, nodes int, flags ...string) *shop {
+func newShop(t *testing.T, nodes int, flags ...string) *testShop {
 	t.Helper()
 	cluster := testcluster.New(t, nodes, flags...)
-	base := testport.Loopback(testport.Reserve(t, len(services.Roles())))
-	s := &shop{t: t, dir: cluster.Dir, cluster: cluster, base: base, roles: map[string]*process.Process{}}
+	base := testport.Loopback(testport.Reserve(t, len(shop.Roles())))
+	s := &testShop{t: t, dir: cluster.Dir, cluster: cluster, base: base, roles: map[string]*process.Process{}}
 	s.gateway = gateway.NewClient(base, nil)
 	t.Cleanup(s.gateway.Close)
 	return s
 }
 
 // address returns a role's address.
-func (s *shop) address(role string) string {
-	address, err := services.AddressOf(s.base, role)
+func (s *testShop) address(role string) string {
+	address, err := shop.AddressOf(s.base, role)
 	s.check(err)
 	return address
 }
 
-func (s *shop) data() string { return filepath.Join(s.dir, "shop") }
+func (s *testShop) data() string { return filepath.Join(s.dir, "shop") }
 
-func (s *shop) check(err error) {
+func (s *testShop) check(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *shop) start(name string, args ...string) *process.Process {
+func (s *testShop) start(name string, args ...string) *process.Process {
 	s.t.Helper()
 	p, _ := testcluster.Run(s.t, process.Config{Path: binary(name), Args: args, Dir: s.dir})
 	return p
 }
 
 // common returns the flags of every shop command.
-func (s *shop) common() []string {
+func (s *testShop) common() []string {
 	return []string{
 		"--brokers", strings.Join(s.cluster.Brokers(), ","), "--http", strings.Join(s.cluster.HTTPAddresses(), ","),
 		"--gateway", s.base, "--data", s.data(),
@@ -83,7 +83,7 @@ func (s *shop) common() []string {
 }
 
 // up starts roles in one process and waits until they are ready.
-func (s *shop) up(roles ...string) {
+func (s *testShop) up(roles ...string) {
 	s.t.Helper()
 	name := strings.Join(roles, ",")
 	p := s.start("shop", slices.Concat([]string{"up", "--role", name}, testshop.Catalogue(), s.common())...)
@@ -94,7 +94,7 @@ func (s *shop) up(roles ...string) {
 }
 
 // ready waits until a role is ready. It fails the test if the role's process exits.
-func (s *shop) ready(p *process.Process, role string) {
+func (s *testShop) ready(p *process.Process, role string) {
 	s.t.Helper()
 	s.cluster.Eventually(role+" is ready", func(ctx context.Context) error {
 		s.check(testcluster.Exited(p))
@@ -104,7 +104,7 @@ func (s *shop) ready(p *process.Process, role string) {
 }
 
 // persist repeats an idempotent call while the gateway asks its clients to retry.
-func (s *shop) persist(call func() error) (err error) {
+func (s *testShop) persist(call func() error) (err error) {
 	_ = testcluster.Poll(s.t.Context(), func(context.Context) error { // The last result is in err.
 		err = call()
 		problem, ok := errors.AsType[*web.Problem](err)
@@ -117,7 +117,7 @@ func (s *shop) persist(call func() error) (err error) {
 }
 
 // submit places an order.
-func (s *shop) submit(order gateway.NewOrder, key string) (accepted gateway.Accepted, token string, err error) {
+func (s *testShop) submit(order gateway.NewOrder, key string) (accepted gateway.Accepted, token string, err error) {
 	s.t.Helper()
 	err = s.persist(func() (err error) {
 		accepted, token, err = s.gateway.Submit(s.t.Context(), order, key)
@@ -127,7 +127,7 @@ func (s *shop) submit(order gateway.NewOrder, key string) (accepted gateway.Acce
 }
 
 // order returns the current state of an order.
-func (s *shop) order(id string, look gateway.GetOptions) (view api.View, err error) {
+func (s *testShop) order(id string, look gateway.GetOptions) (view api.View, err error) {
 	s.t.Helper()
 	err = s.persist(func() (err error) {
 		view, err = s.gateway.Order(s.t.Context(), id, look)
@@ -137,7 +137,7 @@ func (s *shop) order(id string, look gateway.GetOptions) (view api.View, err err
 }
 
 // stopAll shuts services and nodes down.
-func (s *shop) stopAll() {
+func (s *testShop) stopAll() {
 	s.t.Helper()
 	for name, p := range s.roles {
 		testcluster.Stop(s.t, p)
@@ -147,7 +147,7 @@ func (s *shop) stopAll() {
 }
 
 // run runs a shop command and returns its output.
-func (s *shop) run(args ...string) (out, problem string, status int) {
+func (s *testShop) run(args ...string) (out, problem string, status int) {
 	s.t.Helper()
 	cmd := exec.Command(binary("shop"), append(args, s.common()...)...)
 	var stdout, stderr bytes.Buffer
@@ -159,7 +159,7 @@ func (s *shop) run(args ...string) (out, problem string, status int) {
 }
 
 // runJSON runs a shop command that must succeed and decodes its output.
-func (s *shop) runJSON(into any, args ...string) {
+func (s *testShop) runJSON(into any, args ...string) {
 	s.t.Helper()
 	out, problem, status := s.run(append(args, "-o", "json")...)
 	if status != 0 || problem != "" {
@@ -171,7 +171,7 @@ func (s *shop) runJSON(into any, args ...string) {
 }
 
 // digests returns the digest of every service.
-func (s *shop) digests() map[string]string {
+func (s *testShop) digests() map[string]string {
 	s.t.Helper()
 	var list []struct{ Service, Digest, Cut string }
 	s.runJSON(&list, "digest")
@@ -183,11 +183,11 @@ func (s *shop) digests() map[string]string {
 }
 
 // rebuild rebuilds all services and compares the new states with the live ones.
-func (s *shop) rebuild(args ...string) {
+func (s *testShop) rebuild(args ...string) {
 	s.t.Helper()
 	var results []rebuildResult
 	s.runJSON(&results, append([]string{"rebuild", "--all", "--verify"}, args...)...)
-	if len(results) != len(services.Stateful()) {
+	if len(results) != len(shop.Stateful()) {
 		s.t.Errorf("%d services were rebuilt", len(results))
 	}
 	for _, r := range results {

@@ -10,20 +10,20 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 )
 
 func TestProcessInput(t *testing.T) {
 	s := newShop(t, 1)
 	s.cluster.StartAll()
-	s.up(services.Roles()...)
+	s.up(shop.Roles()...)
 	t.Run("encodings", func(t *testing.T) { checkEncodings(t, s) })
 	t.Run("another cluster", func(t *testing.T) { checkOtherCluster(t, s) })
 }
 
-func checkEncodings(t *testing.T, s *shop) {
+func checkEncodings(t *testing.T, s *testShop) {
 	t.Helper()
 	c := web.NewClient(s.base, nil)
 	defer c.Close()
@@ -58,7 +58,7 @@ func checkEncodings(t *testing.T, s *shop) {
 	}
 }
 
-func checkOtherCluster(t *testing.T, s *shop) {
+func checkOtherCluster(t *testing.T, s *testShop) {
 	t.Helper()
 	other := newShop(t, 1)
 	other.cluster.StartAll()

@@ -15,11 +15,11 @@ import (
 
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
@@ -36,7 +36,7 @@ const ordersPerExtraKill = 400
 type fleet struct {
 	t         *testing.T
 	cluster   *testcluster.Cluster
-	shops     []*shop // The first one has the provider.
+	shops     []*testShop // The first one has the provider.
 	customers testshop.Customers
 }
 
@@ -84,14 +84,14 @@ func TestProcessKills(t *testing.T) {
 
 func newFleet(t *testing.T) *fleet {
 	first := newShop(t, 3)
-	base := testport.Loopback(testport.Reserve(t, len(services.Roles())))
-	second := &shop{
+	base := testport.Loopback(testport.Reserve(t, len(shop.Roles())))
+	second := &testShop{
 		t: t, dir: t.TempDir(), cluster: first.cluster, base: base,
 		roles: map[string]*process.Process{}, gateway: gateway.NewClient(base, nil),
 	}
 	t.Cleanup(second.gateway.Close)
 	gateways := []string{first.base, second.base}
-	return &fleet{t: t, cluster: first.cluster, shops: []*shop{first, second}, customers: testshop.Customers{Gateways: gateways, CancelAt: gateways}}
+	return &fleet{t: t, cluster: first.cluster, shops: []*testShop{first, second}, customers: testshop.Customers{Gateways: gateways, CancelAt: gateways}}
 }
 
 // start starts the processes that are not running, and waits until all are ready.
@@ -101,7 +101,7 @@ func (f *fleet) start() {
 		f.shops[0].up(psp.Name)
 	}
 	for _, s := range f.shops {
-		for _, role := range services.Roles() {
+		for _, role := range shop.Roles() {
 			if role != psp.Name && s.roles[role] == nil {
 				s.roles[role] = s.start("shop", slices.Concat([]string{"up", "--role", role}, testshop.Catalogue(), s.common())...)
 			}
@@ -184,7 +184,7 @@ func (f *fleet) orderAndKill(orders int) (count int) {
 func (f *fleet) digests() map[string]string {
 	f.t.Helper()
 	for _, s := range f.shops {
-		for _, role := range services.Stateful() {
+		for _, role := range shop.Stateful() {
 			service := framework.NewClient(s.address(role), nil)
 			f.cluster.Eventually(role+" has caught up", func(ctx context.Context) error {
 				status, err := service.Status(ctx)
@@ -196,7 +196,7 @@ func (f *fleet) digests() map[string]string {
 		}
 	}
 	first, second := f.shops[0].digests(), f.shops[1].digests()
-	if len(first) != len(services.Stateful()) || !maps.Equal(first, second) {
+	if len(first) != len(shop.Stateful()) || !maps.Equal(first, second) {
 		f.t.Fatalf("the instances differ:\n%v\n%v", first, second)
 	}
 	return first
@@ -207,7 +207,7 @@ func (f *fleet) digests() map[string]string {
 func (f *fleet) rebuild(want map[string]string, flags ...string) {
 	f.t.Helper()
 	for _, s := range f.shops {
-		for _, role := range services.Stateful() {
+		for _, role := range shop.Stateful() {
 			s.check(os.RemoveAll(filepath.Join(s.data(), role)))
 		}
 		if _, problem, status := s.run(append([]string{"rebuild", "--all"}, flags...)...); status != 0 {

@@ -10,10 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/mail"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/mail"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -81,7 +81,7 @@ down it sends none.`,
 }
 
 func (g *globalFlags) callMail(ctx context.Context, call web.Call) error {
-	address, err := services.AddressOf(g.Gateway, event.Mail)
+	address, err := shop.AddressOf(g.Gateway, event.Mail)
 	if err != nil {
 		return command.Usage(err)
 	}

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 )
 
 // Events of a newer release stay parked through kill -9 and rebuilds, while orders are processed, until they are
@@ -46,9 +46,9 @@ func TestProcessParked(t *testing.T) {
 	if out, problem, status := s.run("parked"); status != 0 || !strings.Contains(out, "future-1") {
 		t.Errorf("shop parked: status %d, %s%s", status, out, problem)
 	}
-	shop, err := s.gateway.Status(t.Context())
+	testShop, err := s.gateway.Status(t.Context())
 	s.check(err)
-	for _, service := range shop.Services { // The console prints commands in this form.
+	for _, service := range testShop.Services { // The console prints commands in this form.
 		if role := service.Service; role == "order" || role == "payment" {
 			out, problem, status := s.run("parked", "--service", service.Address)
 			if status != 0 || !strings.Contains(out, role) || role == "payment" && strings.Contains(out, "\norder ") {

@@ -19,16 +19,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 // submitOrders submits orders of all kinds and returns the expected statuses of each.
-func (s *shop) submitOrders(prefix string, count int) map[string][]string {
+func (s *testShop) submitOrders(prefix string, count int) map[string][]string {
 	s.t.Helper()
 	wanted := map[string][]string{}
 	var wait sync.WaitGroup
@@ -56,7 +56,7 @@ func (s *shop) submitOrders(prefix string, count int) map[string][]string {
 }
 
 // waitForFinalStatus waits until every order has one of its expected statuses.
-func (s *shop) waitForFinalStatus(wanted map[string][]string) {
+func (s *testShop) waitForFinalStatus(wanted map[string][]string) {
 	s.t.Helper()
 	for id, ends := range wanted {
 		var view api.View
@@ -74,7 +74,7 @@ func (s *shop) waitForFinalStatus(wanted map[string][]string) {
 }
 
 // produce writes a record without key and headers.
-func (s *shop) produce(value string) {
+func (s *testShop) produce(value string) {
 	s.t.Helper()
 	k, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Kafka(1)), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1))
 	s.check(err)
@@ -144,7 +144,7 @@ func TestProcessOrders(t *testing.T) {
 
 // waitUntilIdle waits until all services have processed everything. Services are queried one after the other and may
 // create work for each other, so two consecutive rounds without lag must have the same offsets.
-func (s *shop) waitUntilIdle() {
+func (s *testShop) waitUntilIdle() {
 	s.t.Helper()
 	before := ""
 	s.cluster.Eventually("idle services", func(ctx context.Context) error {
@@ -167,7 +167,7 @@ func (s *shop) waitUntilIdle() {
 }
 
 // checkMoney compares the read model with an audit of the log and the ledger.
-func (s *shop) checkMoney(wanted map[string][]string) {
+func (s *testShop) checkMoney(wanted map[string][]string) {
 	s.t.Helper()
 	report := testshop.Audit(s.t, s.common()...)
 	var shipped int64
@@ -195,7 +195,7 @@ func (s *shop) checkMoney(wanted map[string][]string) {
 }
 
 // checkTheArticlesOrder checks the order from outside with all commands.
-func (s *shop) checkTheArticlesOrder() {
+func (s *testShop) checkTheArticlesOrder() {
 	s.t.Helper()
 	var view api.View
 	s.runJSON(&view, "get", "9827")
@@ -232,7 +232,7 @@ func (s *shop) checkTheArticlesOrder() {
 	}
 }
 
-func (s *shop) checkIdempotency() {
+func (s *testShop) checkIdempotency() {
 	s.t.Helper()
 	order := gateway.NewOrder{CustomerID: "c", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}
 	first, token, err := s.submit(order, "key")
@@ -277,7 +277,7 @@ func (s *shop) checkIdempotency() {
 }
 
 // directory returns a hash of all files below a directory.
-func (s *shop) directory(dir string) string {
+func (s *testShop) directory(dir string) string {
 	s.t.Helper()
 	hash := sha256.New()
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -323,7 +323,7 @@ func TestProcessThreeNodes(t *testing.T) {
 }
 
 // replicated waits until the logs of all nodes have the same length: a restarted node is ready before it has caught up.
-func (s *shop) replicated() {
+func (s *testShop) replicated() {
 	s.t.Helper()
 	type shards struct {
 		Shards []struct {
@@ -345,7 +345,7 @@ func (s *shop) replicated() {
 }
 
 // leader returns the node that leads order-events.
-func (s *shop) leader() int {
+func (s *testShop) leader() int {
 	s.t.Helper()
 	k, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Brokers()...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{event.OrderEvents: {0: kgo.NewOffset().AtStart()}}))
 	s.check(err)

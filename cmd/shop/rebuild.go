@@ -13,8 +13,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -166,7 +166,7 @@ func (r *rebuild) explainShortLog(err error, role string) error {
 // A rebuildJob is the rebuild of one service.
 type rebuildJob struct {
 	role   string
-	config services.Config // the new state is built in its data directory
+	config shop.Config // the new state is built in its data directory
 	source framework.Source
 	line   *progressLine
 	// dropped are the events that the live state has skipped.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 

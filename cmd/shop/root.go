@@ -21,9 +21,9 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/version"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -81,8 +81,8 @@ environment overrides the file.`,
 	flags.String("config", "", "YAML `file` with flags as keys")
 	flags.StringSliceVarP(&g.Brokers, "brokers", "b", []string{client.DefaultBroker}, "Kafka `addresses` of the log, comma separated")
 	flags.StringSliceVar(&g.HTTP, "http", []string{client.DefaultHTTP}, "HTTP `addresses` of the log's nodes, comma separated")
-	flags.StringVar(&g.Gateway, "gateway", services.DefaultAddress, "`address` of the gateway; the other services use the ports after it")
-	flags.StringVar(&g.Data, "data", services.DefaultData, "`directory` with the services' databases")
+	flags.StringVar(&g.Gateway, "gateway", shop.DefaultAddress, "`address` of the gateway; the other services use the ports after it")
+	flags.StringVar(&g.Data, "data", shop.DefaultData, "`directory` with the services' databases")
 	flags.StringVarP(&g.Output, "output", "o", "table", "table, json or yaml")
 	g.AddFlags(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
@@ -152,8 +152,8 @@ func (g *globalFlags) print(value any, tables ...*command.Table) error {
 }
 
 // config returns the services' configuration according to the flags.
-func (g *globalFlags) config() services.Config {
-	return services.Config{
+func (g *globalFlags) config() shop.Config {
+	return shop.Config{
 		Client: client.Config{Brokers: g.Brokers, HTTP: g.HTTP, SameCluster: true, ClientID: "shop", Security: g.security},
 		Certs:  g.Certs, Data: g.Data, Address: g.Gateway,
 	}
@@ -165,7 +165,7 @@ func (g *globalFlags) callGateway(cmd *cobra.Command, call func(ctx context.Cont
 }
 
 func (g *globalFlags) callGatewayWithin(cmd *cobra.Command, limit time.Duration, call func(ctx context.Context, c *gateway.Client) error) error {
-	if _, err := services.AddressOf(g.Gateway, services.Roles()[0]); err != nil && !network.IsURL(g.Gateway) {
+	if _, err := shop.AddressOf(g.Gateway, shop.Roles()[0]); err != nil && !network.IsURL(g.Gateway) {
 		return command.Usage(err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)
@@ -215,8 +215,8 @@ func withHint(err error) error {
 		return explainProblem(problem)
 	case errors.Is(err, framework.ErrRestored): // Each service would name only its own directory.
 		return command.WithHint(framework.ErrRestored, "move %s out of --data and start again, but keep psp, which is the ledger; after 'stela recover' also delete the topics *-checkpoints",
-			strings.Join(services.Stateful(), ", "))
-	case errors.Is(err, services.ErrOtherProvider):
+			strings.Join(shop.Stateful(), ", "))
+	case errors.Is(err, shop.ErrOtherProvider):
 		return command.WithHint(err, "two payment providers would charge customers twice: restart 'shop up' there, or add --new-payment-provider here if the old one is lost")
 	case errors.Is(err, client.ErrOtherCluster):
 		return command.WithHint(err, "name the same cluster with both --brokers and --http")

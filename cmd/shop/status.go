@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop/gateway"
 )
 
 func newStatus(g *globalFlags) *cobra.Command {

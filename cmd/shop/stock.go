@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 )
 
 func newStock(g *globalFlags) *cobra.Command {

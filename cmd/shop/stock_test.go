@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/services/api"
+	"github.com/stela-db/stela/services/shop/api"
 )
 
 // TestArticles checks that an unknown article is an error.

@@ -15,9 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/tests/testtier"
 )
 
@@ -28,7 +28,7 @@ func TestShopOnTieredTopics(t *testing.T) {
 	tier := &testtier.Tier{Dir: t.TempDir()}
 	s := newShop(t, 3, "--tier", tier.Dir)
 	s.cluster.StartAll()
-	s.up(services.Roles()...)
+	s.up(shop.Roles()...)
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Brokers()...))
 	s.check(err)
 	defer kafka.Close()
@@ -73,7 +73,7 @@ func TestShopOnTieredTopics(t *testing.T) {
 		t.Errorf("the erased key is in %v", files)
 	}
 	s.cluster.StartAll()
-	s.up(services.Roles()...)
+	s.up(shop.Roles()...)
 	expect("(forgotten)", "get", "eve0")
 	expect("Mill Lane", "get", "bob0")
 	verify("after")
@@ -81,7 +81,7 @@ func TestShopOnTieredTopics(t *testing.T) {
 }
 
 // checkRepeatedImport checks that the command and the HTTP API recognize the events that a topic has.
-func (s *shop) checkRepeatedImport(topic string) {
+func (s *testShop) checkRepeatedImport(topic string) {
 	s.t.Helper()
 	stela := func(args ...string) []byte {
 		return s.stela(append(args, "--brokers", s.cluster.Kafka(1), "--http", s.cluster.HTTP(1))...)
@@ -102,7 +102,7 @@ func (s *shop) checkRepeatedImport(topic string) {
 }
 
 // keyOf returns a customer's encryption key as it is stored.
-func (s *shop) keyOf(customer string) string {
+func (s *testShop) keyOf(customer string) string {
 	s.t.Helper()
 	log, err := client.New(s.cluster.ClientConfig())
 	s.check(err)

@@ -13,10 +13,10 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/order"
-	"github.com/stela-db/stela/services/payment"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/order"
+	"github.com/stela-db/stela/services/shop/payment"
 )
 
 const (
@@ -50,7 +50,7 @@ func newUp(g *globalFlags) *cobra.Command {
 		Use:   "up",
 		Short: "Run the services",
 		Long: `Run the services in the foreground until Ctrl-C:
-` + strings.Join(services.Roles(), ", ") + `.
+` + strings.Join(shop.Roles(), ", ") + `.
 By default all services run in one process; use --role to run only some of them.
 The gateway listens on --gateway, and the other services use the ports after it,
 in the order above. Each service with a database has a directory under --data.
@@ -94,10 +94,10 @@ func (u *up) run(ctx context.Context) error {
 	}
 	roles := config.Roles
 	if len(roles) == 0 {
-		roles = services.Roles()
+		roles = shop.Roles()
 	}
 	for _, role := range roles {
-		address, err := services.AddressOf(u.Gateway, role)
+		address, err := shop.AddressOf(u.Gateway, role)
 		if err != nil {
 			continue // The role's port would be above 65535, which Run reports.
 		}
@@ -107,11 +107,11 @@ func (u *up) run(ctx context.Context) error {
 		}
 		fmt.Fprintf(u.Out, "%-12s  %s://%s\n", role, scheme, address)
 	}
-	return services.Run(ctx, config)
+	return shop.Run(ctx, config)
 }
 
 // servicesConfig returns the configuration according to the flags.
-func (u *up) servicesConfig() (services.Config, error) {
+func (u *up) servicesConfig() (shop.Config, error) {
 	config := u.config()
 	logger, err := command.NewLogger(u.Err, u.logLevel, u.logForm)
 	if err != nil {

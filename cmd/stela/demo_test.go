@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/demo"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // TestDemo runs the demo with and without Node.js.
@@ -62,7 +62,7 @@ func runDemo(t *testing.T, path, data string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*demo.Timeout)
 	defer cancel()
 	args := []string{"demo", "--exit", "--data", data}
-	for flag, count := range map[string]int{"--kafka-port": demo.Nodes, "--http-port": demo.Nodes, "--raft-port": demo.Nodes, "--gateway-port": len(services.Roles())} {
+	for flag, count := range map[string]int{"--kafka-port": demo.Nodes, "--http-port": demo.Nodes, "--raft-port": demo.Nodes, "--gateway-port": len(shop.Roles())} {
 		args = append(args, flag, strconv.Itoa(testport.Reserve(t, count)))
 	}
 	cmd := exec.CommandContext(ctx, binary(), args...)

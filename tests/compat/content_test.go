@@ -25,7 +25,7 @@ import (
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -299,24 +299,24 @@ func (n *nodes) describe() []string {
 }
 
 // A shop is the order services on the first node.
-type shop struct {
+type testShop struct {
 	nodes    *nodes
 	programs string
 	port     int // of the gateway; the other roles use the ports after it
 }
 
-func newShop(n *nodes, programs string) *shop {
-	return &shop{nodes: n, programs: programs, port: testport.Reserve(n.t, len(services.Roles()))}
+func newShop(n *nodes, programs string) *testShop {
+	return &testShop{nodes: n, programs: programs, port: testport.Reserve(n.t, len(shop.Roles()))}
 }
 
-func (s *shop) args(more ...string) []string {
+func (s *testShop) args(more ...string) []string {
 	n := s.nodes
 	return append(more, "--brokers", strings.Join(n.Brokers(), ","), "--http", strings.Join(n.HTTPAddresses(), ","),
 		"--data", filepath.Join(n.Dir, "shop"), "--gateway", testport.Loopback(s.port))
 }
 
 // run runs one command and returns its output.
-func (s *shop) run(more ...string) string {
+func (s *testShop) run(more ...string) string {
 	s.nodes.t.Helper()
 	cmd := exec.Command(filepath.Join(s.programs, "shop"), s.args(more...)...)
 	cmd.Env = process.Environment()
@@ -330,13 +330,13 @@ func (s *shop) run(more ...string) string {
 }
 
 // while runs the services during a function call.
-func (s *shop) while(do func()) {
+func (s *testShop) while(do func()) {
 	t := s.nodes.t
 	t.Helper()
 	p, _ := testcluster.Run(t, process.Config{Path: filepath.Join(s.programs, "shop"), Args: s.args("up")})
 	s.nodes.Eventually("services", func(context.Context) error {
 		must(t, "the services", testcluster.Exited(p))
-		for i := range services.CoreRoles() {
+		for i := range shop.CoreRoles() {
 			if _, err := get(testport.Loopback(s.port+i) + "/readyz"); err != nil {
 				return err
 			}
@@ -352,14 +352,14 @@ func orders() map[string]string {
 	return map[string]string{"100": "card", "101": "card", "102": "declined"}
 }
 
-func (s *shop) fill() {
+func (s *testShop) fill() {
 	for id, method := range orders() {
 		s.run("submit", "--id", id, "--sku", "BOOK", "--qty", "2", "--method", method, "--wait")
 	}
 }
 
 // describe returns the status of the orders.
-func (s *shop) describe() []string {
+func (s *testShop) describe() []string {
 	s.nodes.t.Helper()
 	var lines []string
 	for id := range orders() {

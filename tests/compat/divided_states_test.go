@@ -11,9 +11,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
@@ -70,19 +70,19 @@ func TestOldPayments(t *testing.T) {
 func remakePayments(t *testing.T) {
 	old, n := testprogram.Previous(t), newNodes(t, 1)
 	s := n.startNodeForShop(old)
-	shop := func(args ...string) {
+	testShop := func(args ...string) {
 		runProgram(t, filepath.Join(old, "shop"), append(args, s.flags()...)...)
 	}
 	s.start(old, noTimeout)
-	shop("submit", "--id", "done", "--sku", "A", "--wait")
+	testShop("submit", "--id", "done", "--sku", "A", "--wait")
 	s.stop()
 
 	s.start(old, noTimeout, "--psp-delay=1h")
 	for id, method := range map[string]string{"card": "card", "silent": "silent", "pending": "pending", "declined": "declined", "broken": "broken", "cancelled": "card"} {
-		shop("submit", "--id", id, "--sku", "A", "--method", method)
+		testShop("submit", "--id", id, "--sku", "A", "--method", method)
 		n.awaitPaymentEvents(id, 1)
 	}
-	shop("cancel", "cancelled")
+	testShop("cancel", "cancelled")
 	n.awaitPaymentEvents("cancelled", 2)
 	s.process.Kill()
 	n.StopAll()

@@ -14,10 +14,10 @@ import (
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
@@ -88,7 +88,7 @@ type shopProcess struct {
 }
 
 func (n *nodes) newShopProcess() *shopProcess {
-	return &shopProcess{nodes: n, t: n.t, data: n.t.TempDir(), gateway: testport.Loopback(testport.Reserve(n.t, len(services.Roles())))}
+	return &shopProcess{nodes: n, t: n.t, data: n.t.TempDir(), gateway: testport.Loopback(testport.Reserve(n.t, len(shop.Roles())))}
 }
 
 func (s *shopProcess) flags() []string {
@@ -112,7 +112,7 @@ func (s *shopProcess) launch(programs string, flags ...string) {
 
 func (s *shopProcess) awaitReady() {
 	s.t.Helper()
-	s.await(services.CoreRoles(), "is ready", func(ctx context.Context, address string) error {
+	s.await(shop.CoreRoles(), "is ready", func(ctx context.Context, address string) error {
 		_, err := testcluster.Get(ctx, client.Security{}, address+"/readyz")
 		return err
 	})
@@ -124,7 +124,7 @@ func (s *shopProcess) stop() { testcluster.Stop(s.t, s.process) }
 func (s *shopProcess) await(roles []string, what string, check func(ctx context.Context, address string) error) {
 	s.t.Helper()
 	for _, role := range roles {
-		address, err := services.AddressOf(s.gateway, role)
+		address, err := shop.AddressOf(s.gateway, role)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -140,7 +140,7 @@ func (s *shopProcess) await(roles []string, what string, check func(ctx context.
 // verify checks that the services understood every event, and that their databases equal a rebuild.
 func (s *shopProcess) verify() {
 	s.t.Helper()
-	s.await(services.Stateful(), "has caught up", func(ctx context.Context, address string) error {
+	s.await(shop.Stateful(), "has caught up", func(ctx context.Context, address string) error {
 		status, err := framework.NewClient(address, nil).Status(ctx)
 		if status.Parked > 0 {
 			s.t.Fatalf("%s has parked events: %+v", s.program, status)
@@ -161,7 +161,7 @@ func (s *shopProcess) storedCheckpoints() map[string]client.Offsets {
 	s.t.Helper()
 	checkpoints := map[string]client.Offsets{}
 	for _, role := range []string{event.Order, event.Payment, event.Inventory, event.Shipping} {
-		database, err := state.Open(services.Config{Data: s.data}.StateOf(role))
+		database, err := state.Open(shop.Config{Data: s.data}.StateOf(role))
 		if err != nil {
 			s.t.Fatal(err)
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
@@ -15,7 +15,7 @@ func (s *site) startShop() workload {
 	customers := &testshop.Customers{Security: s.config.Security}
 	var flags [2][]string
 	for i := range flags {
-		name, gateway := fmt.Sprint("shop-", i+1), s.address(len(services.Roles()))
+		name, gateway := fmt.Sprint("shop-", i+1), s.address(len(shop.Roles()))
 		flags[i] = s.serviceFlags("--gateway", gateway, "--data", path(name))
 		p := s.newProgram(name, filepath.Join(s.previous, "shop"), append(append([]string{"up"}, testshop.Catalogue()...), flags[i]...)...)
 		p.spared, p.Env = i == 0, append(p.Env, smallCaches)

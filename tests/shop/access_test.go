@@ -18,11 +18,11 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 )
@@ -77,7 +77,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- services.Run(ctx, services.Config{Client: log, Certs: folder, Data: "shop", FS: vfs.NewMem(), Address: s.base})
+		ended <- shop.Run(ctx, shop.Config{Client: log, Certs: folder, Data: "shop", FS: vfs.NewMem(), Address: s.base})
 	}()
 	t.Cleanup(func() {
 		cancel()
@@ -85,7 +85,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 			t.Error(err)
 		}
 	})
-	for _, role := range services.Roles() {
+	for _, role := range shop.Roles() {
 		s.until("ready: "+role, func() error { return s.call(role, s.as(""), web.Call{Path: "/readyz"}) })
 	}
 	return s
@@ -123,7 +123,7 @@ func (s *securedShop) allow(b *kadm.ACLBuilder) {
 // call makes a call to a role on a connection of its own.
 func (s *securedShop) call(role string, as client.Security, call web.Call) error {
 	s.t.Helper()
-	address, err := services.AddressOf(s.base, role)
+	address, err := shop.AddressOf(s.base, role)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 	needs := map[string]bool{}
 	type route struct{ role, method, path, need string }
 	var routes []route
-	for _, role := range services.Roles() {
+	for _, role := range shop.Roles() {
 		for _, name := range routesOf(t, role) {
 			need, known := routeNeeds[name]
 			if !known {

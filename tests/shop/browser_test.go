@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // A web page can make a browser send requests to the developer's own machine. The node and every
@@ -44,7 +44,7 @@ func TestRequestsOfOtherSitesAreRejected(t *testing.T) {
 		expect(http.StatusForbidden, http.MethodPost, url, "https://other.example", "")
 	}
 	urls := []string{log.HTTP[0] + "/v1/topics"}
-	for _, role := range services.Roles() {
+	for _, role := range shop.Roles() {
 		urls = append(urls, s.address(role)+"/healthz")
 	}
 	for _, url := range urls {

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 func TestCancel(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/web"
 )
 

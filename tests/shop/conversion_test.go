@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // logWithOrdinaryTopic starts a log in which order-events is an ordinary topic.
@@ -30,20 +30,20 @@ func logWithOrdinaryTopic(t *testing.T, clientID string, configs map[string]stri
 
 func TestServicesConvertTheirTopics(t *testing.T) {
 	log := logWithOrdinaryTopic(t, "other", nil)
-	if _, ordinary := errors.AsType[*client.NotEventStoreError](log.CreateTopics(t.Context(), services.Topics()...)); !ordinary {
+	if _, ordinary := errors.AsType[*client.NotEventStoreError](log.CreateTopics(t.Context(), shop.Topics()...)); !ordinary {
 		t.Error("creating the topic converted it")
 	}
-	if err := framework.EnsureTopics(t.Context(), log, services.Topics(), slog.New(slog.DiscardHandler)); err != nil {
+	if err := framework.EnsureTopics(t.Context(), log, shop.Topics(), slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	if err := log.CreateTopics(t.Context(), services.Topics()...); err != nil {
+	if err := log.CreateTopics(t.Context(), shop.Topics()...); err != nil {
 		t.Errorf("after the conversion: %v", err)
 	}
 }
 
 func TestServicesReportWhyATopicCannotBeConverted(t *testing.T) {
 	log := logWithOrdinaryTopic(t, "shop-order", map[string]string{"cleanup.policy": "compact"})
-	err := framework.EnsureTopics(t.Context(), log, services.Topics(), slog.New(slog.DiscardHandler))
+	err := framework.EnsureTopics(t.Context(), log, shop.Topics(), slog.New(slog.DiscardHandler))
 	if _, ordinary := errors.AsType[*client.NotEventStoreError](err); !ordinary || !strings.Contains(err.Error(), "it is compacted") {
 		t.Errorf("got %v", err)
 	}
@@ -52,7 +52,7 @@ func TestServicesReportWhyATopicCannotBeConverted(t *testing.T) {
 // The services of earlier releases only create their topics and check that they are event stores.
 func TestServicesOfAnEarlierReleaseConvertTheirTopics(t *testing.T) {
 	log := logWithOrdinaryTopic(t, "shop-order", nil)
-	if err := log.CreateTopics(t.Context(), services.Topics()...); err != nil {
+	if err := log.CreateTopics(t.Context(), shop.Topics()...); err != nil {
 		t.Error(err)
 	}
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/web"
 )
 

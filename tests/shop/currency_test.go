@@ -8,12 +8,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 // Amounts in currencies without a minor unit are charged correctly, for new orders and those of a release that counted
@@ -25,7 +25,7 @@ func TestCurrenciesWithoutCents(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	if err := log.CreateTopics(t.Context(), services.Topics()...); err != nil {
+	if err := log.CreateTopics(t.Context(), shop.Topics()...); err != nil {
 		t.Fatal(err)
 	}
 	producer, err := log.Producer(client.ProducerConfig{})

@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/routetest"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/inventory"
-	"github.com/stela-db/stela/services/mail"
-	"github.com/stela-db/stela/services/notification"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/inventory"
+	"github.com/stela-db/stela/services/shop/mail"
+	"github.com/stela-db/stela/services/shop/notification"
+	"github.com/stela-db/stela/services/shop/psp"
+	"github.com/stela-db/stela/services/shop/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -27,8 +27,8 @@ func routesOf(t *testing.T, role string) []string {
 	t.Helper()
 	switch role {
 	case event.Gateway:
-		config := gateway.Config{Topics: services.Topics()}
-		for _, other := range services.Roles()[1:] {
+		config := gateway.Config{Topics: shop.Topics()}
+		for _, other := range shop.Roles()[1:] {
 			config.Services = append(config.Services, gateway.Service{Name: other, Address: other + ":80"})
 		}
 		g, err := gateway.New(config)
@@ -41,9 +41,9 @@ func routesOf(t *testing.T, role string) []string {
 	case event.Mail:
 		return mail.New(mail.Config{}).Routes()
 	}
-	definition, err := services.Config{}.Definition(role)
+	definition, err := shop.Config{}.Definition(role)
 	succeed(t, err)
-	service := framework.New(definition, framework.Config{Topics: services.Topics()})
+	service := framework.New(definition, framework.Config{Topics: shop.Topics()})
 	switch role {
 	case event.Inventory:
 		inventory.New(inventory.DefaultRules()).Serve(service)
@@ -86,7 +86,7 @@ func (s *securedShop) checkBodies(owner string) map[string]bool {
 	}
 	variables := strings.NewReplacer("{id}", "x", "{sku}", "book", "{name}", event.Order, "{file}", "x")
 	routetest.Check(t, &routetest.Server{
-		Spec: "../../services/" + owner + "/openapi.yaml", MaxBodyBytes: 1 << 20, MaxAllocated: 48 << 20,
+		Spec: "../../services/shop/" + owner + "/openapi.yaml", MaxBodyBytes: 1 << 20, MaxAllocated: 48 << 20,
 		Allowed: "admin:password of admin", Denied: []string{"nobody:password of nobody"},
 		Example: func(route string) (string, string) {
 			checked[route] = true
@@ -98,7 +98,7 @@ func (s *securedShop) checkBodies(owner string) map[string]bool {
 			if strings.Contains(route, " /ops/") {
 				role = event.Order
 			}
-			address, err := services.AddressOf(s.base, role)
+			address, err := shop.AddressOf(s.base, role)
 			if err != nil {
 				return nil, err
 			}

@@ -9,10 +9,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -49,8 +49,8 @@ func TestInstancesShareOneProvider(t *testing.T) {
 	// Without the first provider, its charges are unknown.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	err := services.Run(ctx, services.Config{Client: log, Data: "shop", FS: second.fs, Address: second.base})
-	if !errors.Is(err, services.ErrOtherProvider) {
+	err := shop.Run(ctx, shop.Config{Client: log, Data: "shop", FS: second.fs, Address: second.base})
+	if !errors.Is(err, shop.ErrOtherProvider) {
 		t.Errorf("a second provider started: %v", err)
 	}
 	// The provider may have another address.
@@ -69,7 +69,7 @@ func TestProviderOfAnEarlierRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	if err := log.CreateTopics(t.Context(), services.Topics()...); err != nil {
+	if err := log.CreateTopics(t.Context(), shop.Topics()...); err != nil {
 		t.Fatal(err)
 	}
 	captured := client.Event{ID: "1", Type: event.PaymentCaptured{}.EventType(), Source: event.Source(event.Payment), Time: time.Now(), Data: []byte(`{"orderId":"1"}`)}
@@ -78,12 +78,12 @@ func TestProviderOfAnEarlierRelease(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	err = services.Run(ctx, services.Config{Client: config, Data: "shop", FS: vfs.NewMem(), Address: "127.0.0.1:14900"})
-	if !errors.Is(err, services.ErrOtherProvider) {
+	err = shop.Run(ctx, shop.Config{Client: config, Data: "shop", FS: vfs.NewMem(), Address: "127.0.0.1:14900"})
+	if !errors.Is(err, shop.ErrOtherProvider) {
 		t.Errorf("a second provider started: %v", err)
 	}
 	upgraded := vfs.NewMem()
-	ledger, err := state.Open(services.Config{Data: "shop", FS: upgraded}.StateOf(psp.Name))
+	ledger, err := state.Open(shop.Config{Data: "shop", FS: upgraded}.StateOf(psp.Name))
 	if err == nil {
 		err = ledger.Close()
 	}

@@ -19,9 +19,9 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -104,7 +104,7 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- services.Run(ctx, services.Config{
+		ended <- shop.Run(ctx, shop.Config{
 			Client: as(shopUser, "n1", "n2", "n3"), Certs: folder, FS: vfs.NewMem(), Address: "shop:8088", Listen: pipes.Host("shop").Listen,
 		})
 	}()
@@ -133,12 +133,12 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 	}
 	order := func(id string) {
 		t.Helper()
-		shop := gateway.NewClient("shop:8088", dial, s.as("customer"))
-		defer shop.Close()
-		_, token, err := shop.Submit(t.Context(), gateway.NewOrder{OrderID: id, CustomerID: "c", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}, "")
+		customer := gateway.NewClient("shop:8088", dial, s.as("customer"))
+		defer customer.Close()
+		_, token, err := customer.Submit(t.Context(), gateway.NewOrder{OrderID: id, CustomerID: "c", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}, "")
 		var view api.View
 		if err == nil {
-			view, err = shop.Order(t.Context(), id, gateway.GetOptions{Token: token, Until: api.Shipped, Wait: 10 * time.Second})
+			view, err = customer.Order(t.Context(), id, gateway.GetOptions{Token: token, Until: api.Shipped, Wait: 10 * time.Second})
 		}
 		if err != nil || view.Status != api.Shipped {
 			t.Errorf("order %s: status %q, error %v", id, view.Status, err)

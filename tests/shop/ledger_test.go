@@ -11,20 +11,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 // tryRun runs a shop that is expected to end with an error.
-func tryRun(t *testing.T, config services.Config) error {
+func tryRun(t *testing.T, config shop.Config) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	config.Data = "shop"
-	err := services.Run(ctx, config)
+	err := shop.Run(ctx, config)
 	if ctx.Err() != nil {
 		t.Error("it started")
 	}
@@ -62,7 +62,7 @@ func TestTakenPortsChangeNoProvider(t *testing.T) {
 	s.order("before", 2)
 	before := registrations(t, log)
 	for name, roles := range map[string][]string{"all roles": nil, "the provider alone": {psp.Name}} {
-		if err := tryRun(t, services.Config{Client: log, FS: vfs.NewMem(), Address: s.base, Roles: roles}); !errors.Is(err, syscall.EADDRINUSE) {
+		if err := tryRun(t, shop.Config{Client: log, FS: vfs.NewMem(), Address: s.base, Roles: roles}); !errors.Is(err, syscall.EADDRINUSE) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestTakenPortsChangeNoProvider(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := tryRun(t, services.Config{Client: log, FS: vfs.NewMem(), Address: s.base}); !errors.Is(err, syscall.EADDRINUSE) {
+	if err := tryRun(t, shop.Config{Client: log, FS: vfs.NewMem(), Address: s.base}); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("one port of another service: %v", err)
 	}
 	if err := taken.Close(); err != nil {
@@ -101,8 +101,8 @@ func TestNewLedgerAtTheSameAddress(t *testing.T) {
 	s.stop()
 
 	for name, roles := range map[string][]string{"all roles": nil, "the provider alone": {psp.Name}} {
-		err := tryRun(t, services.Config{Client: log, FS: vfs.NewMem(), Address: s.base, Roles: roles})
-		if !errors.Is(err, services.ErrOtherProvider) {
+		err := tryRun(t, shop.Config{Client: log, FS: vfs.NewMem(), Address: s.base, Roles: roles})
+		if !errors.Is(err, shop.ErrOtherProvider) {
 			t.Errorf("%s started with an empty ledger: %v", name, err)
 		}
 	}

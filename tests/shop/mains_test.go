@@ -9,23 +9,23 @@ import (
 
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestEachProgramBuildsAlone(t *testing.T) {
-	for _, role := range services.Roles() {
-		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "../../services/cmd/shop-"+role).CombinedOutput()
+	for _, role := range shop.Roles() {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "../../services/shop/cmd/shop-"+role).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		for _, other := range services.Roles() {
+		for _, other := range shop.Roles() {
 			imported := slices.Contains(strings.Fields(string(out)), "github.com/stela-db/stela/services/"+other)
 			if imported != (other == role) {
 				t.Errorf("shop-%s imports package %s: %v", role, other, imported)
@@ -39,7 +39,7 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 		t.Skip("links nine programs")
 	}
 	dir := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "../../services/cmd/...").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "../../services/shop/cmd/...").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	s := &liveShop{t: t, log: startLog(t), base: reserveRoles(t)}
@@ -70,7 +70,7 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 		event.Notification: {"--http", s.log.HTTP[0], "--mail", s.address(event.Mail)},
 		event.Mail:         {"--http", s.log.HTTP[0]},
 	}
-	for _, role := range services.Roles() {
+	for _, role := range shop.Roles() {
 		p, _ := testcluster.Run(t, process.Config{Path: filepath.Join(dir, "shop-"+role), Args: arguments(role, flags[role]...), Dir: dir})
 		defer testcluster.Stop(t, p)
 	}

@@ -21,12 +21,12 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/mail"
-	"github.com/stela-db/stela/services/notification"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/mail"
+	"github.com/stela-db/stela/services/shop/notification"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 )
@@ -78,10 +78,10 @@ func (s *mailShop) dial(host string) func(context.Context, string, string) (net.
 }
 
 func (s *mailShop) runCore() {
-	s.stopCore = sync.OnceFunc(s.run("shop", services.Config{Roles: services.CoreRoles(), FS: s.disk}))
+	s.stopCore = sync.OnceFunc(s.run("shop", shop.Config{Roles: shop.CoreRoles(), FS: s.disk}))
 }
 
-func (s *mailShop) run(host string, config services.Config) (stop func()) {
+func (s *mailShop) run(host string, config shop.Config) (stop func()) {
 	if config.Address = host + ":8088"; config.FS == nil {
 		config.FS = vfs.NewMem()
 	}
@@ -94,7 +94,7 @@ func (s *mailShop) run(host string, config services.Config) (stop func()) {
 	}
 	ctx, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- services.Run(ctx, config) }()
+	go func() { ended <- shop.Run(ctx, config) }()
 	return func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -104,7 +104,7 @@ func (s *mailShop) run(host string, config services.Config) (stop func()) {
 }
 
 func (s *mailShop) runPost() (stop func()) {
-	return s.run("post", services.Config{Roles: []string{event.Notification, event.Mail}})
+	return s.run("post", shop.Config{Roles: []string{event.Notification, event.Mail}})
 }
 
 // until waits long enough for a message to reach the delivery limit.
@@ -120,7 +120,7 @@ func (s *mailShop) until(what string, check func(context.Context) error) {
 // call repeats a call until it succeeds.
 func (s *mailShop) call(host, role string, call web.Call) {
 	s.t.Helper()
-	address, err := services.AddressOf(host+":8088", role)
+	address, err := shop.AddressOf(host+":8088", role)
 	succeed(s.t, err)
 	c := web.NewClient(address, s.dial("test"))
 	defer c.Close()
@@ -202,7 +202,7 @@ func TestEachShippedOrderGetsOneMail(t *testing.T) {
 		s.ship("ada", "flaky-2")
 		s.order("poor", "declined", api.Declined)
 		stop = s.runPost()
-		defer s.run("twin", services.Config{Roles: []string{event.Notification, event.Mail}})()
+		defer s.run("twin", shop.Config{Roles: []string{event.Notification, event.Mail}})()
 		s.expect(0, "ada", "flaky-1", "flaky-2")
 
 		succeed(t, s.queue.Reset(t.Context(), event.OrderEvents, "earliest"))
@@ -272,7 +272,7 @@ func TestNotificationWaitsAndSaysSoOnce(t *testing.T) {
 				})
 				go func() { _ = node.Run(t.Context(), "other:9644", s.pipes.Host("other").Listen) }()
 				var logged bytes.Buffer
-				stop := s.run("post", services.Config{
+				stop := s.run("post", shop.Config{
 					Roles: []string{event.Notification}, Client: client.Config{HTTP: []string{"other:9644"}},
 					Logger: slog.New(slog.NewTextHandler(&logged, nil)),
 				})
@@ -296,7 +296,7 @@ func TestNotificationWaitsAndSaysSoOnce(t *testing.T) {
 // A shop of an earlier release needed two ports fewer, which something else may use.
 func TestShopStartsWithoutThePortsForMail(t *testing.T) {
 	withVirtualNode(t, func(t *testing.T, s *mailShop) {
-		defer s.run("shop", services.Config{Listen: func(address string) (net.Listener, error) {
+		defer s.run("shop", shop.Config{Listen: func(address string) (net.Listener, error) {
 			if address == "shop:8096" {
 				return nil, net.ErrClosed
 			}
@@ -310,7 +310,7 @@ func TestShopStartsWithoutThePortsForMail(t *testing.T) {
 			}
 			return nil
 		})
-		if len(status.Services) != len(services.CoreRoles())-1 {
+		if len(status.Services) != len(shop.CoreRoles())-1 {
 			t.Errorf("%+v", status)
 		}
 	})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -33,7 +33,7 @@ func TestOperationsHideRecordContents(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	address, err := services.AddressOf(s.base, event.Order)
+	address, err := shop.AddressOf(s.base, event.Order)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
 )
@@ -43,8 +43,8 @@ func (s *virtualShop) run(log client.Config, roles ...string) (stop func()) {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
-		config := services.Config{Client: log, FS: vfs.NewMem(), Address: "shop:8088", Listen: s.Pipes.Host("shop").Listen, Roles: roles}
-		if err := services.Run(ctx, config); err != nil {
+		config := shop.Config{Client: log, FS: vfs.NewMem(), Address: "shop:8088", Listen: s.Pipes.Host("shop").Listen, Roles: roles}
+		if err := shop.Run(ctx, config); err != nil {
 			s.t.Error(err)
 		}
 	})

@@ -8,10 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -33,7 +33,7 @@ func TestEventsOfANewerRelease(t *testing.T) {
 		}
 	}
 	s.order("after", 5)
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		s.rebuild(role, role == event.Order)
 	}
 	s.order("later", 2)
@@ -56,7 +56,7 @@ func TestEventsOfANewerRelease(t *testing.T) {
 	s.stop()
 	s.run()
 	s.calls = gateway.NewClient(s.base, nil)
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		address := s.address(role)
 		s.until("dropped by "+role, func() bool {
 			w := web.NewClient(address, nil)
@@ -69,7 +69,7 @@ func TestEventsOfANewerRelease(t *testing.T) {
 		view, err := s.calls.Order(t.Context(), "unborn", gateway.GetOptions{})
 		return err == nil && view.Status == api.Shipped
 	})
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		s.rebuild(role, false)
 	}
 }

@@ -6,10 +6,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 // The result of an order follows from what the provider did, whatever it responded. Many payments that are refused, or

@@ -13,14 +13,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/inventory"
-	"github.com/stela-db/stela/services/payment"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/inventory"
+	"github.com/stela-db/stela/services/shop/payment"
+	"github.com/stela-db/stela/services/shop/query"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -79,8 +79,8 @@ func newWorld(t *testing.T, seed uint64) *world {
 		t: t, random: random, log: newMemoryLog(random), provider: map[string]*account{},
 		clock: time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC), totals: map[string]int64{},
 	}
-	for _, name := range services.Stateful() {
-		definition, err := services.Config{}.Definition(name)
+	for _, name := range shop.Stateful() {
+		definition, err := shop.Config{}.Definition(name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,12 +16,12 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testport"
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/query"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 	"github.com/stela-db/stela/tests/testcluster"
@@ -48,7 +48,7 @@ func startLog(t *testing.T) client.Config {
 // reserveRoles reserves the ports of all roles and returns the gateway's address.
 func reserveRoles(t *testing.T) string {
 	t.Helper()
-	return testport.Loopback(testport.Reserve(t, len(services.Roles())))
+	return testport.Loopback(testport.Reserve(t, len(shop.Roles())))
 }
 
 // start starts roles, by default all.
@@ -66,11 +66,11 @@ func (s *liveShop) run(roles ...string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
 	go func() {
-		s.done <- services.Run(ctx, services.Config{Client: s.log, Data: "shop", FS: s.fs, Address: s.base, Roles: roles})
+		s.done <- shop.Run(ctx, shop.Config{Client: s.log, Data: "shop", FS: s.fs, Address: s.base, Roles: roles})
 	}()
 	started := roles
 	if len(started) == 0 {
-		started = services.Roles()
+		started = shop.Roles()
 	}
 	for _, role := range started {
 		s.untilReady(role)
@@ -100,7 +100,7 @@ func (s *liveShop) stop() {
 }
 
 func (s *liveShop) address(role string) string {
-	address, err := services.AddressOf(s.base, role)
+	address, err := shop.AddressOf(s.base, role)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestShop(t *testing.T) {
 	s.checkStreams("first", 40)
 	twin.stop()
 
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		s.rebuild(role, true)
 	}
 	s.order("second", 5)
@@ -182,7 +182,7 @@ func TestShop(t *testing.T) {
 	s.run() // continues from its checkpoints
 	s.calls = gateway.NewClient(s.base, nil)
 	s.order("third", 5)
-	for _, role := range services.Stateful() {
+	for _, role := range shop.Stateful() {
 		s.rebuild(role, false)
 	}
 	s.checkAPI()
@@ -323,7 +323,7 @@ func (s *liveShop) checkAPI() {
 // checkOperations checks that the status includes every role.
 func (s *liveShop) checkOperations() {
 	s.t.Helper()
-	for _, role := range services.Roles() {
+	for _, role := range shop.Roles() {
 		s.until("a status of "+role, func() bool {
 			status, err := s.calls.Status(s.t.Context())
 			return err == nil && (role == event.Gateway || slices.ContainsFunc(status.Services, func(reported framework.Status) bool {
@@ -405,7 +405,7 @@ func TestStateOfAnotherLog(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	err = services.Run(ctx, services.Config{Client: s.log, Data: "shop", FS: fs, Address: s.base, Roles: []string{event.Shipping}})
+	err = shop.Run(ctx, shop.Config{Client: s.log, Data: "shop", FS: fs, Address: s.base, Roles: []string{event.Shipping}})
 	if err == nil || !strings.Contains(err.Error(), "belongs to another cluster") {
 		t.Errorf("got %v", err)
 	}

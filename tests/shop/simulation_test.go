@@ -9,15 +9,15 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/frameworktest"
-	"github.com/stela-db/stela/services/inventory"
-	"github.com/stela-db/stela/services/order"
-	"github.com/stela-db/stela/services/payment"
-	"github.com/stela-db/stela/services/query"
-	"github.com/stela-db/stela/services/shipping"
+	"github.com/stela-db/stela/services/shop/audit"
+	"github.com/stela-db/stela/services/shop/inventory"
+	"github.com/stela-db/stela/services/shop/order"
+	"github.com/stela-db/stela/services/shop/payment"
+	"github.com/stela-db/stela/services/shop/query"
+	"github.com/stela-db/stela/services/shop/shipping"
 )
 
 // orderViews makes a component of the shop's read model, which is a plain Definition.

@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // Events with unexpected order ids, in any topic, stop no service and no other order.
@@ -63,7 +63,7 @@ func TestStrangeOpeningStock(t *testing.T) {
 	defer cancel()
 	opening := map[string]int64{"A": 5, strings.Repeat("x", 3<<20): 1}
 	go func() {
-		s.done <- services.Run(ctx, services.Config{Client: s.log, Data: "other", FS: s.fs, Address: s.base, Roles: []string{event.Inventory}, Opening: opening})
+		s.done <- shop.Run(ctx, shop.Config{Client: s.log, Data: "other", FS: s.fs, Address: s.base, Roles: []string{event.Inventory}, Opening: opening})
 	}()
 	s.untilReady(event.Inventory)
 	cancel()

@@ -7,12 +7,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/services"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/provider"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/provider"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 // The provider has charged, but payment is down and records nothing before the timeout.
@@ -22,8 +22,8 @@ func TestUnpaidOrderIsCancelledAndVoided(t *testing.T) {
 	t.Cleanup(running.Wait)
 	add := func(role string) {
 		running.Go(func() {
-			config := services.Config{Client: s.log, FS: s.fs, Address: s.base, Roles: []string{role}, PaymentTimeout: time.Millisecond}
-			if err := services.Run(t.Context(), config); err != nil {
+			config := shop.Config{Client: s.log, FS: s.fs, Address: s.base, Roles: []string{role}, PaymentTimeout: time.Millisecond}
+			if err := shop.Run(t.Context(), config); err != nil {
 				t.Error(err)
 			}
 		})

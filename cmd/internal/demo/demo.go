@@ -16,7 +16,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 )
 
 const (
@@ -43,9 +43,9 @@ type Config struct {
 type demo struct {
 	Config
 
-	stage   *stage
-	cluster cluster
-	shop    shop
+	stage    *stage
+	cluster  cluster
+	demoShop demoShop
 }
 
 // Run creates the data directory, runs all steps and stops everything.
@@ -88,7 +88,7 @@ func (d *demo) choosePorts() error {
 		{"kafka-port", &c.KafkaPort, localcluster.DefaultKafkaPort, c.Nodes},
 		{"http-port", &c.HTTPPort, localcluster.DefaultHTTPPort, c.Nodes},
 		{"raft-port", &c.RaftPort, localcluster.DefaultRaftPort, c.Nodes},
-		{"gateway-port", &d.GatewayPort, DefaultGatewayPort, len(services.Roles())},
+		{"gateway-port", &d.GatewayPort, DefaultGatewayPort, len(shop.Roles())},
 	}
 	for i, r := range ranges {
 		named := *r.first
@@ -178,6 +178,6 @@ func (d *demo) runSteps(ctx context.Context) error {
 
 // close stops all processes, the services first.
 func (d *demo) close() {
-	d.shop.stop()
+	d.demoShop.stop()
 	localcluster.StopAll(d.cluster.running())
 }

@@ -50,7 +50,7 @@ func isFinal(status string) bool {
 }
 
 // post sends body to the shop's gateway. The idempotency key makes it safe to repeat the request.
-func (s *shop) post(ctx context.Context, path, key string, body, into any) error {
+func (s *demoShop) post(ctx context.Context, path, key string, body, into any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode a request: %w", err)
@@ -104,7 +104,7 @@ func retriable(err error) bool {
 }
 
 // await waits until an order has a final status and returns it.
-func (s *shop) await(ctx context.Context, order string) (string, error) {
+func (s *demoShop) await(ctx context.Context, order string) (string, error) {
 	for {
 		var found shopOrder
 		err := getJSON(ctx, "http://"+s.gateway+"/v1/orders/"+url.PathEscape(order)+"?until="+statusShipped+"&wait=10", &found)
@@ -147,16 +147,16 @@ func (d *demo) showOrders(ctx context.Context) error {
 	var senders sync.WaitGroup
 	// Ends with ctx or after the last order.
 	go d.sendOrders(ctx, &senders, accepted, failed)
-	for len(d.shop.orders) < orderCount {
+	for len(d.demoShop.orders) < orderCount {
 		select {
 		case id := <-accepted:
-			d.shop.orders = append(d.shop.orders, id)
+			d.demoShop.orders = append(d.demoShop.orders, id)
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			return fmt.Errorf("%d of %d orders accepted: %w", len(d.shop.orders), orderCount, ctx.Err())
+			return fmt.Errorf("%d of %d orders accepted: %w", len(d.demoShop.orders), orderCount, ctx.Err())
 		}
-		switch n := len(d.shop.orders); {
+		switch n := len(d.demoShop.orders); {
 		case n == killAfter:
 			if err := d.killLeader(ctx); err != nil {
 				return err
@@ -199,7 +199,7 @@ func (d *demo) submit(ctx context.Context, i int) (string, error) {
 		var response struct {
 			OrderID string `json:"orderId"`
 		}
-		err := d.shop.post(ctx, "/v1/orders", "demo-"+strconv.Itoa(i), newOrder(i), &response)
+		err := d.demoShop.post(ctx, "/v1/orders", "demo-"+strconv.Itoa(i), newOrder(i), &response)
 		if err == nil {
 			return response.OrderID, nil
 		}
@@ -221,7 +221,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	p := d.cluster.nodes[leader-1]
-	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.shop.orders), orderCount, leader, p.ID())
+	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.demoShop.orders), orderCount, leader, p.ID())
 	start := time.Now()
 	p.Kill()
 	for {
@@ -244,11 +244,11 @@ func (d *demo) killLeader(ctx context.Context) error {
 // showAccounts waits until every accepted order has a final status and counts the outcomes.
 func (d *demo) showAccounts(ctx context.Context) error {
 	wanted := map[string]bool{articleOrder: true}
-	for _, id := range d.shop.orders {
+	for _, id := range d.demoShop.orders {
 		wanted[id] = true
 	}
 	for {
-		orders, err := d.shop.list(ctx)
+		orders, err := d.demoShop.list(ctx)
 		if err != nil && (ctx.Err() != nil || !retriable(err)) {
 			return err
 		}
@@ -286,7 +286,7 @@ func describeOutcome(order shopOrder) string {
 }
 
 // list returns all orders.
-func (s *shop) list(ctx context.Context) ([]shopOrder, error) {
+func (s *demoShop) list(ctx context.Context) ([]shopOrder, error) {
 	var all []shopOrder
 	cursor := ""
 	for {

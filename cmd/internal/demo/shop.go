@@ -19,7 +19,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 )
 
 // A shop has the demo's order services, one process each.
-type shop struct {
+type demoShop struct {
 	gateway string // address
 	data    string
 	roles   map[string]*process.Process
@@ -45,7 +45,7 @@ type shop struct {
 
 // Opening returns the stock with which the demo's shop opens.
 func Opening() map[string]int64 {
-	opening := services.DefaultOpening()
+	opening := shop.DefaultOpening()
 	opening[scarceArticle] = scarceStock
 	return opening
 }
@@ -54,13 +54,13 @@ func Opening() map[string]int64 {
 func articles() []string { return []string{"A", "B", "C", "BOOK", "LAMP"} }
 
 // stop ends all services and waits for them.
-func (s *shop) stop() {
+func (s *demoShop) stop() {
 	localcluster.StopAll(slices.Collect(maps.Values(s.roles)))
 }
 
 // address returns where a role's HTTP listens.
-func (s *shop) address(role string) string {
-	address, err := services.AddressOf(s.gateway, role)
+func (s *demoShop) address(role string) string {
+	address, err := shop.AddressOf(s.gateway, role)
 	if err != nil {
 		panic("BUG: " + err.Error()) // both are constants or chosen by the demo
 	}
@@ -79,18 +79,18 @@ func (d *demo) startRole(role string) error {
 	}
 	p, err := process.Start(process.Config{Output: log, Args: []string{
 		"demo-role", role, "--brokers", strings.Join(d.cluster.Brokers(), ","), "--http", strings.Join(web, ","),
-		"--data", d.shop.data, "--address", d.shop.gateway,
+		"--data", d.demoShop.data, "--address", d.demoShop.gateway,
 	}})
 	if err != nil {
 		return err
 	}
-	d.shop.roles[role] = p
+	d.demoShop.roles[role] = p
 	return nil
 }
 
 // roleReady waits until a service is ready. It fails if the service ends.
 func (d *demo) roleReady(ctx context.Context, role string) error {
-	p := d.shop.roles[role]
+	p := d.demoShop.roles[role]
 	ticker := time.NewTicker(localcluster.ReadyEvery)
 	defer ticker.Stop()
 	path := "/readyz"
@@ -98,7 +98,7 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 		path = "/healthz"
 	}
 	for {
-		err := getJSON(ctx, "http://"+d.shop.address(role)+path, nil)
+		err := getJSON(ctx, "http://"+d.demoShop.address(role)+path, nil)
 		if err == nil {
 			return nil
 		}
@@ -113,10 +113,10 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 }
 
 func (d *demo) showShop(ctx context.Context) error {
-	roles := services.Roles()
-	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.GatewayPort))
-	d.shop.data = filepath.Join(d.cluster.Data, "shop")
-	d.shop.roles = map[string]*process.Process{}
+	roles := shop.Roles()
+	d.demoShop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.GatewayPort))
+	d.demoShop.data = filepath.Join(d.cluster.Data, "shop")
+	d.demoShop.roles = map[string]*process.Process{}
 	for _, role := range roles {
 		if err := d.startRole(role); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (d *demo) showShop(ctx context.Context) error {
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	d.stage.printLine("%s: ready; the gateway is http://%s", strings.Join(roles, ", "), d.shop.gateway)
+	d.stage.printLine("%s: ready; the gateway is http://%s", strings.Join(roles, ", "), d.demoShop.gateway)
 	return nil
 }
 
@@ -154,7 +154,7 @@ type orderEvent struct {
 
 // history waits for the last event of an order and prints all of them, one per line.
 func (d *demo) history(ctx context.Context, order string) error {
-	url := "http://" + d.shop.gateway + "/v1/orders/" + order + "/events"
+	url := "http://" + d.demoShop.gateway + "/v1/orders/" + order + "/events"
 	for {
 		var events []orderEvent
 		err := getJSON(ctx, url, &events)
@@ -181,7 +181,7 @@ type stateDigest struct {
 }
 
 // awaitStableDigest waits until a service has processed all events in the log.
-func (s *shop) awaitStableDigest(ctx context.Context, role string) error {
+func (s *demoShop) awaitStableDigest(ctx context.Context, role string) error {
 	for {
 		var status struct {
 			State     string `json:"state"`
@@ -201,20 +201,20 @@ func (s *shop) awaitStableDigest(ctx context.Context, role string) error {
 
 // showRebuild deletes payment's database and restarts payment, which rebuilds it from the log.
 func (d *demo) showRebuild(ctx context.Context) error {
-	if err := d.shop.awaitStableDigest(ctx, rolePayment); err != nil {
+	if err := d.demoShop.awaitStableDigest(ctx, rolePayment); err != nil {
 		return err
 	}
-	url := "http://" + d.shop.address(rolePayment) + "/ops/state/digest"
+	url := "http://" + d.demoShop.address(rolePayment) + "/ops/state/digest"
 	var live, rebuilt stateDigest
 	if err := getJSON(ctx, url, &live); err != nil {
 		return fmt.Errorf("ask payment for its digest: %w", err)
 	}
 	stopping, cancel := context.WithTimeout(ctx, localcluster.StopTimeout)
 	defer cancel()
-	if err := d.shop.roles[rolePayment].Stop(stopping); err != nil {
+	if err := d.demoShop.roles[rolePayment].Stop(stopping); err != nil {
 		return fmt.Errorf("stop payment: %w", err)
 	}
-	folder := filepath.Join(d.shop.data, rolePayment)
+	folder := filepath.Join(d.demoShop.data, rolePayment)
 	files, err := countFiles(folder)
 	if err != nil {
 		return fmt.Errorf("read payment's database directory: %w", err)
@@ -268,10 +268,10 @@ func (d *demo) printNextSteps() {
 	s.printLine("Everything worked. The cluster and the services run until Ctrl-C. Try:")
 	for _, try := range []struct{ what, command string }{
 		{"open the console", fmt.Sprintf("http://%s/console", c.HTTP(1))},
-		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.shop.gateway)},
+		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.demoShop.gateway)},
 		{"read the orders with a Kafka client", fmt.Sprintf("kcat -b %s -t %s -C -e -q", c.Kafka(1), articleTopic)},
-		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.shop.gateway, articleOrder)},
-		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.shop.gateway)},
+		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.demoShop.gateway, articleOrder)},
+		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.demoShop.gateway)},
 		{"", `  -d '{"customerId":"me","lines":[{"sku":"BOOK","quantity":1}]}'`},
 		{"read the metrics", fmt.Sprintf("curl http://%s/metrics", c.HTTP(1))},
 		{"show the cluster", fmt.Sprintf("%s cluster status -b %s", os.Args[0], c.Kafka(1))},

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/demo"
 	"github.com/stela-db/stela/cmd/internal/localcluster"
-	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/shop"
 )
 
 // New returns the command 'stela demo'.
@@ -67,7 +67,7 @@ func NewRole(g *cli.Globals) *cobra.Command {
 				return err
 			}
 			config.Logger = nil // The services have their own.
-			err = services.Run(cmd.Context(), services.Config{
+			err = shop.Run(cmd.Context(), shop.Config{
 				Client: config, Data: data, Address: address, Roles: args, Opening: demo.Opening(), Logger: logger,
 				Fatal: func(err error) { os.Exit(cli.Report(g.Err, nil, err)) },
 			})
@@ -78,7 +78,7 @@ func NewRole(g *cli.Globals) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&data, "data", services.DefaultData, "the `directory` of the services' databases")
-	flags.StringVar(&address, "address", services.DefaultAddress, "the `address` of the shop's gateway; the other services use the ports after it")
+	flags.StringVar(&data, "data", shop.DefaultData, "the `directory` of the services' databases")
+	flags.StringVar(&address, "address", shop.DefaultAddress, "the `address` of the shop's gateway; the other services use the ports after it")
 	return cmd
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/testprogram"
-	"github.com/stela-db/stela/services/audit"
+	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 

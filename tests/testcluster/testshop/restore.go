@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/services/audit"
+	"github.com/stela-db/stela/services/shop/audit"
 )
 
 // KeepPlacing lets each customer place an order at an interval, and returns when ctx has ended. Orders

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/order"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/gateway"
+	"github.com/stela-db/stela/services/shop/order"
+	"github.com/stela-db/stela/services/shop/provider"
 	"github.com/stela-db/stela/services/state"
 )
 

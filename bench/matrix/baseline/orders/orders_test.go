@@ -10,9 +10,9 @@ import (
 	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
 	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/provider"
 	"github.com/stela-db/stela/services/state"
 )
 

@@ -7,8 +7,8 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/shipping"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/shipping"
 	"github.com/stela-db/stela/services/state"
 )
 

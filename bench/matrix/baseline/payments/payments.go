@@ -7,7 +7,7 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/provider"
 	"github.com/stela-db/stela/services/state"
 )
 

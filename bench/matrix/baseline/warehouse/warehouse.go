@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/inventory"
+	"github.com/stela-db/stela/services/shop/inventory"
 	"github.com/stela-db/stela/services/state"
 )
 

@@ -4,9 +4,9 @@ package main
 import (
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/bench/matrix/baseline/orders"
-	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/provider"
+	"github.com/stela-db/stela/services/shop/api"
+	"github.com/stela-db/stela/services/shop/provider"
 )
 
 func main() {

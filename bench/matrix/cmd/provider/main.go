@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/shop/psp"
 )
 
 func main() {
