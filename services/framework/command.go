@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 )
 
 // maxCommandID bounds the id of a command, which its events carry as their correlation id.
@@ -29,7 +29,7 @@ const maxCommandID = 256
 func Command[S, C any](c *Entity[S], name string, handle func(d *Decider, s S, command C) error) {
 	checkName("command", name, c.commands[name] != nil)
 	marking := declare[C](&c.personal)
-	c.bodies[name] = members.Of(reflect.TypeFor[C]())
+	c.bodies[name] = jsonmembers.Of(reflect.TypeFor[C]())
 	c.commands[name] = func(body []byte) (handler[S], error) {
 		command, err := decodeStrictly[C](body)
 		if err != nil {

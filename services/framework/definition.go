@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/framework/internal/timers"
-	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/servicecmd"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -197,11 +197,11 @@ func (h *house) plan(a auction) string {
 }
 
 // planOf returns the output of the subcommand plan, and its exit status as the last line.
-func (h *house) planOf(program cli.Program, sample int) string {
+func (h *house) planOf(program servicecmd.Program, sample int) string {
 	var out strings.Builder
 	s := &survey.Survey{Log: h.log, Logger: slog.New(slog.NewTextHandler(&out, nil)), Components: program.Plan(), IsPlan: true, Sample: sample}
 	status := 0
-	if err := cli.PrintPlan(h.t.Context(), &out, s); err != nil {
+	if err := servicecmd.PrintPlan(h.t.Context(), &out, s); err != nil {
 		fmt.Fprintln(&out, err)
 		status = 1
 	}

@@ -12,11 +12,11 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/internal/fastjson"
-	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -37,7 +37,7 @@ type Entity[S any] struct {
 	folds      map[string]func(Folder, *S, any)
 	names      map[reflect.Type]string // the name under which a Go type is appended
 	commands   map[string]func(body []byte) (handler[S], error)
-	bodies     map[string]*members.Layout // of the commands
+	bodies     map[string]*jsonmembers.Layout // of the commands
 	sources    sources
 	trusted    map[string]*trustedTopic
 	unordered  []string
@@ -77,7 +77,7 @@ func NewEntity[S any](name string) *Entity[S] {
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
 		starts: map[reaction]time.Time{}, events: map[string]deploy.Event{}, firstNames: firstNames{},
-		rules: map[reaction]routing.Rule{}, topicRules: map[string]routing.Rule{}, bodies: map[string]*members.Layout{},
+		rules: map[reaction]routing.Rule{}, topicRules: map[string]routing.Rule{}, bodies: map[string]*jsonmembers.Layout{},
 		shape: []string{stateShape[S]("entity", name)},
 	}
 	declare[S](&c.personal)

@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/framework/internal/parking"
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 )
 
 // An inputLoop passes inputs to the queues of their streams, both new ones and parked ones.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -35,7 +35,7 @@ func (in *Input) fingerprint() *fingerprint {
 		f = &fingerprint{}
 	}
 	f.once.Do(func() {
-		data, layout := in.Value, (*members.Layout)(nil)
+		data, layout := in.Value, (*jsonmembers.Layout)(nil)
 		if r, ok := in.Data.(routed); ok && in.record != nil {
 			data, layout = in.record.Value, r.layout
 		}
@@ -87,7 +87,7 @@ func (c *Core) recognize(tx *state.Tx, stream string, in *Input) (r recognition)
 	case stored == "" || r.digest == "" || stored == r.digest:
 		r.isRepeat = true
 	case r.cause.Origin == commandOrigin:
-		r.isRepeat = stored == members.DigestWithoutStrings(in.Type, in.Value)
+		r.isRepeat = stored == jsonmembers.DigestWithoutStrings(in.Type, in.Value)
 		r.isReused = !r.isRepeat
 	default:
 		r.cause.Origin, r.digest = r.cause.Origin+"."+r.digest, ""
@@ -101,8 +101,8 @@ func (r *recognition) remember(tx *state.Tx, in *Input, records []client.Event) 
 	// A handler that encrypts what its command does not mark may have taken that from any string. A hash would
 	// confirm a guess of it after the person was forgotten.
 	encrypts := func(e client.Event) bool { return bytes.Contains(e.Data, []byte(`{"$personal":`)) }
-	if r.cause.Origin == commandOrigin && in.Value != nil && !members.HasHidden(in.Value) && slices.ContainsFunc(records, encrypts) {
-		r.digest = members.DigestWithoutStrings(in.Type, in.Value)
+	if r.cause.Origin == commandOrigin && in.Value != nil && !jsonmembers.HasHidden(in.Value) && slices.ContainsFunc(records, encrypts) {
+		r.digest = jsonmembers.DigestWithoutStrings(in.Type, in.Value)
 	}
 	if tx.PutCause(r.cause, records[0].Time); r.digest != "" {
 		tx.SetCauseDigest(r.cause, r.digest)

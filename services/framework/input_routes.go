@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 )
 
 func (d *Definition) routesTopic() string {

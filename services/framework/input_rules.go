@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 )
 
 var memberName = regexp.MustCompile(`^[\pL\d_$@][\pL\d_$@:-]*$`)

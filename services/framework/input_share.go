@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/progress"
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net"
 
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/servicecmd"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
@@ -23,7 +23,7 @@ const defaultAddress = "127.0.0.1:8080"
 //
 // The subcommands status, calls, timers, parked and rebuild call a running instance, and plan, confirm-restore and reset
 // call the log. A component with personal fields also has forget. --help describes them.
-func Main(component Component) { cli.Main(programOf(component)) }
+func Main(component Component) { servicecmd.Main(programOf(component)) }
 
 // A Program is the surroundings of a component's command line. Main uses those of the process, and
 // a test can supply its own. All fields are required.
@@ -37,25 +37,25 @@ type Program struct {
 // Run executes one command line, given without the program's name. It returns the exit status: 0,
 // 1 after a failure or 2 after wrong usage. A service stops when ctx ends.
 func (p Program) Run(ctx context.Context, component Component, args []string) int {
-	return cli.Run(ctx, cli.Process(p), programOf(component), args)
+	return servicecmd.Run(ctx, servicecmd.Process(p), programOf(component), args)
 }
 
-func programOf(component Component) cli.Program {
+func programOf(component Component) servicecmd.Program {
 	d := component.Definition()
 	p := describeProgram(d.Name, []Component{component}, nil)
 	if p.Topic = d.Topic; d.external == nil {
 		p.Data = "./" + d.StoredName() + "-data"
 	}
-	p.Serve = func(ctx context.Context, host cli.Host) error {
+	p.Serve = func(ctx context.Context, host servicecmd.Host) error {
 		return prepare(component, hostOf(host), personal.NewKeys(host.Client, host.KeyTopic)).service.Run(ctx)
 	}
 	return p
 }
 
 // describeProgram returns what the command lines of Main and MainAll have in common.
-func describeProgram(name string, components []Component, own []*extension) cli.Program {
+func describeProgram(name string, components []Component, own []*extension) servicecmd.Program {
 	definitions := definitionsOf(components)
-	p := cli.Program{Name: name, Address: defaultAddress}
+	p := servicecmd.Program{Name: name, Address: defaultAddress}
 	p.Plan = func() []survey.Component { return surveyed(definitions...) }
 	p.Routes = func() (all []string) {
 		for i, component := range components {
@@ -70,7 +70,7 @@ func describeProgram(name string, components []Component, own []*extension) cli.
 	}
 	for _, d := range definitions {
 		p.Invalid = cmp.Or(p.Invalid, d.Validate())
-		c := cli.Component{Name: d.Name, Topic: d.Topic, CheckpointTopic: d.checkpointTopic(), RoutesTopic: d.routesTopic(), Group: d.group()}
+		c := servicecmd.Component{Name: d.Name, Topic: d.Topic, CheckpointTopic: d.checkpointTopic(), RoutesTopic: d.routesTopic(), Group: d.group()}
 		if d.external != nil {
 			c.OpenExternal = d.external.open
 		}
@@ -89,7 +89,7 @@ func definitionsOf(components []Component) (definitions []Definition) {
 	return definitions
 }
 
-func hostOf(h cli.Host) Host {
+func hostOf(h servicecmd.Host) Host {
 	return Host{
 		Cluster: h.Cluster,
 		Client:  h.Client, State: state.Config{FS: state.OSFS(), Dir: h.Data, Logger: h.Logger},

@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/servicecmd"
 	"github.com/stela-db/stela/services/internal/feed"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 )
@@ -23,15 +23,15 @@ import (
 //
 // The arguments may also be the results of Route, PublicRoute and Middleware.
 func MainAll(name string, components ...Component) {
-	cli.Main(sharedProgramOf(name, components))
+	servicecmd.Main(sharedProgramOf(name, components))
 }
 
 // RunAll is Run for the command line of MainAll.
 func (p Program) RunAll(ctx context.Context, name string, components []Component, args []string) int {
-	return cli.Run(ctx, cli.Process(p), sharedProgramOf(name, components), args)
+	return servicecmd.Run(ctx, servicecmd.Process(p), sharedProgramOf(name, components), args)
 }
 
-func sharedProgramOf(name string, components []Component) cli.Program {
+func sharedProgramOf(name string, components []Component) servicecmd.Program {
 	checkName("program", name, false)
 	components, own := splitExtensions(components)
 	if len(components) == 0 {
@@ -50,7 +50,7 @@ func sharedProgramOf(name string, components []Component) cli.Program {
 	}
 	p := describeProgram(name, components, own.routes)
 	p.Shared, p.Data = true, "./"+name+"-data"
-	p.Serve = func(ctx context.Context, host cli.Host) error {
+	p.Serve = func(ctx context.Context, host servicecmd.Host) error {
 		return serveAll(ctx, name, components, own, hostOf(host), personal.NewKeys(host.Client, host.KeyTopic))
 	}
 	return p

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
-	"github.com/stela-db/stela/services/framework/internal/cli"
+	"github.com/stela-db/stela/services/framework/internal/servicecmd"
 	"github.com/stela-db/stela/services/framework/internal/survey"
 )
 
@@ -40,13 +40,13 @@ type Host struct {
 }
 
 // Main runs the program and exits.
-func (a App) Main() { cli.Main(a.program()) }
+func (a App) Main() { servicecmd.Main(a.program()) }
 
-func (a App) program() cli.Program {
-	p := cli.Program{
+func (a App) program() servicecmd.Program {
+	p := servicecmd.Program{
 		Name: a.Name, Address: a.Address, Data: a.Data, ServeOnly: a.ServeOnly, Flags: a.Flags,
 		CheckpointTopic: checkpoints.TopicOf(a.Name),
-		Serve:           func(ctx context.Context, host cli.Host) error { return a.Serve(ctx, hostOf(host)) },
+		Serve:           func(ctx context.Context, host servicecmd.Host) error { return a.Serve(ctx, hostOf(host)) },
 	}
 	if a.Plan != nil {
 		p.Plan = func() []survey.Component { return surveyed(a.Plan()) }

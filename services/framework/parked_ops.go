@@ -8,15 +8,15 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework/internal/cli"
 	"github.com/stela-db/stela/services/framework/internal/parking"
+	"github.com/stela-db/stela/services/framework/internal/servicecmd"
 	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
 
 // MaxParkedShown bounds the parked records in one response.
-const MaxParkedShown = cli.MaxParkedShown
+const MaxParkedShown = servicecmd.MaxParkedShown
 
 // behindReason is shown for a record that is parked only because an earlier one is.
 const behindReason = "waits behind another of its key"

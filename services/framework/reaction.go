@@ -14,9 +14,9 @@ import (
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/internal/panics"
-	"github.com/stela-db/stela/services/internal/routing"
 )
 
 // On declares the reaction to events of one type in another topic, from any writer. The type "" is
@@ -36,7 +36,7 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
-	layout, described := members.Of(reflect.TypeFor[E]()), describeRead[E](topic, eventType)
+	layout, described := jsonmembers.Of(reflect.TypeFor[E]()), describeRead[E](topic, eventType)
 	described.Layout, described.Pointers = layout, layout.Pointers()
 	c.reads = append(c.reads, described)
 	var rule routing.Rule
@@ -108,10 +108,10 @@ type routed struct {
 	named
 	id      string // the record's own, if the input's is derived from it
 	target  string
-	targets []string        // of OnEach, in place of target
-	layout  *members.Layout // of the type that the data was decoded into
-	origin  string          // of its cause, once the stream has recognized it
-	failure error           // of choosing the streams, which matters only if the input has none yet
+	targets []string            // of OnEach, in place of target
+	layout  *jsonmembers.Layout // of the type that the data was decoded into
+	origin  string              // of its cause, once the stream has recognized it
+	failure error               // of choosing the streams, which matters only if the input has none yet
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -142,7 +142,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 	if s[topic] == nil {
 		s[topic] = map[string]func(string, []byte) (routed, error){}
 	}
-	choose, layout := rule.Chooser(), members.Of(reflect.TypeFor[E]())
+	choose, layout := rule.Chooser(), jsonmembers.Of(reflect.TypeFor[E]())
 	s[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
 		e, err := unmarshal[E]("the value", data)

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 

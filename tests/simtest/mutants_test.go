@@ -93,13 +93,13 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
 	{
-		name: "services: an instance ignores a stored route", file: "services/internal/routing/block.go",
+		name: "services: an instance ignores a stored route", file: "services/framework/internal/routing/block.go",
 		from: "in.Streams, in.Failure = streams, nil",
 		to:   "_ = streams",
 		test: "./services/framework TestWalletsChangeStreamsUnderFaults",
 	},
 	{
-		name: "services: a rule ends before its leases", file: "services/internal/routing/plans.go",
+		name: "services: a rule ends before its leases", file: "services/framework/internal/routing/plans.go",
 		from: "notice = lease + time.Second",
 		to:   "notice = time.Duration(0)",
 		test: "./services/framework TestWalletsChangeStreamsUnderFaults",

@@ -88,7 +88,7 @@ var layers = map[string][]string{
 		"server/internal/api/registry", "server/internal/freememory",
 	},
 	"client":              {},
-	"services":            {"client", "services/framework/internal/cli", "services/framework/internal/survey"},
+	"services":            {"client", "services/framework/internal/servicecmd", "services/framework/internal/survey"},
 	"examples":            {"client", "services"},
 	"bench":               {"client"},
 	"bench/matrix":        {"bench", "services"},
@@ -111,7 +111,7 @@ var layers = map[string][]string{
 		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/progress",
 		"services/framework/internal/outbox",
 	},
-	"services/framework/internal/cli": {
+	"services/framework/internal/servicecmd": {
 		"client", "services/state", "services/web", "services/internal/gatekeeper", "services/framework/internal/survey",
 		"services/framework/internal/checkpoints", "services/framework/internal/deploy", "services/framework/internal/external",
 		"services/framework/internal/oncall",

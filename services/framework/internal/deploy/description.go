@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 )
 
 // A Description is what one release of a component declares. Its JSON is stored in the log and in
@@ -77,7 +77,7 @@ type Read struct {
 	// Pointers are the members of a reaction's type that are optional without a tag, which Members does not show.
 	Pointers []string `json:"pointers,omitempty"`
 	// Layout is that of a reaction's type. Only the release that is being checked has one.
-	Layout *members.Layout `json:"-"`
+	Layout *jsonmembers.Layout `json:"-"`
 }
 
 // A Kind is a kind of declaration. It is spelled as in the methods that rename and retire it.

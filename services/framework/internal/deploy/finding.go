@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/stela-db/stela/services/framework/internal/members"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 )
 
 // A Verdict says what a change means for a deployment. A higher one is more severe.
@@ -102,7 +102,7 @@ type Probe struct {
 	// An event matches only if it has one of the members in has, and lacks one of those in lacks. Either may be empty.
 	has, lacks Members
 	// With a layout, an event matches only if it lacks that required member.
-	layout   *members.Layout
+	layout   *jsonmembers.Layout
 	required string
 
 	Effect string
