@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/stela-db/stela/bench/interfaces"
+	"github.com/stela-db/stela/bench/internal/interfaces"
 )
 
 // interfaces measures each feature through each interface, on a small and a large node.

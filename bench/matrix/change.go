@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 )
 
 // A change is a patch to the source. It reaches the compiler as an overlay, so that the repository
@@ -56,7 +56,7 @@ func loyaltyModule() change {
 	return change{
 		name: "loyalty", packages: []string{modules + "loyalty"},
 		insertions: append(awardPoints(),
-			insertion{file, "import (", `"github.com/stela-db/stela/bench/matrix/baseline/loyalty"`},
+			insertion{file, "import (", `"github.com/stela-db/stela/bench/matrix/internal/baseline/loyalty"`},
 			insertion{file, "orders.Modules{", "Award: loyalty.Start(p),"}),
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/bench"
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 )
 
 // A program is a main package that runs as one process.
@@ -40,7 +40,7 @@ type design struct {
 
 const (
 	commands = "bench/matrix/cmd/"
-	modules  = "bench/matrix/baseline/"
+	modules  = "bench/matrix/internal/baseline/"
 	shop     = "services/shop/cmd/shop-"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench"
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/web"

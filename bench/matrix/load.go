@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"

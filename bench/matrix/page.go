@@ -37,7 +37,7 @@ The run took %v at commit %s, with %s on %s.
 The machine has %d cores (%s) and %.0f GB of memory. Disk: %s.`
 
 const method = `- **Logic.** All designs price, reserve and dispatch with the same functions. They use the same payment
-  provider, embedded database and HTTP server. The baselines are in ` + "`bench/matrix/baseline`" + `. They have
+  provider, embedded database and HTTP server. The baselines are in ` + "`bench/matrix/internal/baseline`" + `. They have
   no cancellations, timers or order lists, which the event-driven services pay for.
 - **Durability.** Every design syncs an order to disk before it responds. The baselines keep one copy.
   The event-driven design also replicates: it keeps three copies and waits for two. Here all three

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench"
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/web"
 )
 

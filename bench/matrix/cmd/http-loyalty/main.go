@@ -2,8 +2,8 @@
 package main
 
 import (
-	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/bench/matrix/baseline/loyalty"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/loyalty"
 )
 
 func main() {

@@ -2,8 +2,8 @@
 package main
 
 import (
-	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/bench/matrix/baseline/orders"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/orders"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/provider"

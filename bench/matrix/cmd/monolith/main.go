@@ -2,11 +2,11 @@
 package main
 
 import (
-	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/bench/matrix/baseline/orders"
-	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
-	"github.com/stela-db/stela/bench/matrix/baseline/payments"
-	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/orders"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/parcels"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/payments"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/warehouse"
 )
 
 func main() {

@@ -4,8 +4,6 @@
 // data, topics, groups and so on. Its cost is the CPU time of the client and the servers for each item, such as a
 // record or a request. The cost says little by itself, so it is compared with that of a simpler cell, the baseline,
 // and with its own cost on the smaller node.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package interfaces
 
 import (

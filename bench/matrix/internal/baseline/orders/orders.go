@@ -1,7 +1,5 @@
 // Package orders is the baselines' module that takes an order through the other modules. It serves
 // the routes of the shop's gateway that the matrix uses.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package orders
 
 import (
@@ -11,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/gateway"

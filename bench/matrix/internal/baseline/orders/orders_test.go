@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
-	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/parcels"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline/warehouse"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"

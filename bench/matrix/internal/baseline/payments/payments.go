@@ -1,12 +1,10 @@
 // Package payments is the baselines' module that charges and refunds at the provider.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package payments
 
 import (
 	"context"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/shop/provider"
 	"github.com/stela-db/stela/services/state"
 )

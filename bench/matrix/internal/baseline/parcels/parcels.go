@@ -1,12 +1,10 @@
 // Package parcels is the baselines' shipping module.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package parcels
 
 import (
 	"context"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/shipping"
 	"github.com/stela-db/stela/services/state"

@@ -1,12 +1,10 @@
 // Package warehouse is the baselines' inventory module.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package warehouse
 
 import (
 	"context"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/inventory"
 	"github.com/stela-db/stela/services/state"

@@ -1,13 +1,11 @@
 // Package loyalty is the module that the matrix adds to the running baselines.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package loyalty
 
 import (
 	"context"
 	"net/http"
 
-	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/internal/baseline"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"

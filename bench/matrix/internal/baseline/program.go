@@ -4,8 +4,6 @@
 // The modules of the shop are in the packages below. The monolith links all of them and gives them
 // one database, and each HTTP service links one. They use the database and the HTTP server of the
 // event-driven services, so that the matrix compares designs and not libraries.
-//
-// This package is part of Stela's implementation, and its API may change in any release.
 package baseline
 
 import (
