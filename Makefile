@@ -42,7 +42,7 @@ SEED ?= 1
 # `make test` runs these packages, and these tests of cmd/stela on real processes. Each package costs
 # a few seconds of compiling and linking. Those that wait longest are first.
 CORE_PACKAGES := ./server/internal/api/kafka ./replication/... ./server/internal/partitions/broker ./log/... ./client \
-	$(addprefix ./server/,meta producers group transaction streams eventstore delivery)
+	$(addprefix ./server/internal/,cluster/meta partitions/producers coordination/group coordination/transaction events/streams events/eventstore queues/delivery)
 PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueLife TestReadCommitted TestBackupAndRestoreCommands
 
 # With ALL=1, as in `make ci`, it runs every package, except for three that have targets of their own.
