@@ -94,14 +94,3 @@ func (e *Endpoint) Peers() []PeerStatus {
 	slices.SortFunc(peers, func(a, b PeerStatus) int { return int(a.Node) - int(b.Node) })
 	return peers
 }
-
-// Reconnect retries all lost connections immediately.
-//
-// Deprecated: an Endpoint retries lost connections by itself.
-func (e *Endpoint) Reconnect() {
-	for _, remote := range e.peerMap() {
-		for _, p := range remote.connections {
-			p.redial()
-		}
-	}
-}

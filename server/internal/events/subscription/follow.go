@@ -169,8 +169,3 @@ func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (page Pag
 	<-done
 	return page, time.Since(start), err
 }
-
-// Sleep waits for a duration, or until ctx ends.
-//
-// Deprecated: it has nothing to do with subscriptions; use a timer.
-func Sleep(ctx context.Context, d time.Duration) { _ = sleep.For(ctx, d) }

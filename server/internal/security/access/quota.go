@@ -30,11 +30,6 @@ var quotaNames = map[QuotaType]string{
 
 func (t QuotaType) String() string { return quotaNames[t] }
 
-// QuotaTypes returns all types.
-//
-// Deprecated: Stela does not use it; name the QuotaType constants instead.
-func QuotaTypes() []QuotaType { return slices.Sorted(maps.Keys(quotaNames)) }
-
 // ParseQuotaType returns the type with Kafka's name.
 func ParseQuotaType(name string) (QuotaType, error) {
 	for t, known := range quotaNames {
