@@ -1,6 +1,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 )
@@ -11,11 +12,15 @@ func TestDocsNameAlternativeToOffsetsTopic(t *testing.T) {
 	if _, found := allSeries(t)[metric]; !found {
 		t.Errorf("the code registers no series %s", metric)
 	}
-	page := newPage(t, "kafka-clients.md")
-	for section := range strings.SplitSeq(page.text, "\n## ") {
+	const page = "../../docs/kafka-clients.md"
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for section := range strings.SplitSeq(string(text), "\n## ") {
 		if strings.Contains(section, "__consumer_offsets") && strings.Contains(section, "Burrow") && strings.Contains(section, metric) {
 			return
 		}
 	}
-	t.Errorf("no section of %s names __consumer_offsets, Burrow and %s", page.path, metric)
+	t.Errorf("no section of %s names __consumer_offsets, Burrow and %s", page, metric)
 }
