@@ -60,14 +60,19 @@ func TestDocs(t *testing.T) {
 		}
 	})
 
-	architecture := read(t, "ARCHITECTURE.md")
+	tree := treeOf(read(t, "ARCHITECTURE.md"))
 	packages := map[string]bool{}
 	for _, s := range parseAll(t) {
 		packages[s.pkg] = true
 	}
 	for pkg := range packages {
-		if !covers(architecture, pkg) {
-			t.Errorf("ARCHITECTURE.md does not name `%s`", pkg)
+		if !covers(tree, pkg) {
+			t.Errorf("the tree in ARCHITECTURE.md lacks %s", pkg)
+		}
+	}
+	for _, entry := range tree {
+		if _, err := os.Stat(filepath.Join(root, strings.TrimSuffix(entry, "/..."))); err != nil {
+			t.Errorf("the tree in ARCHITECTURE.md has %s, which does not exist", entry)
 		}
 	}
 	for _, page := range []string{"log/DESIGN.md", "replication/DESIGN.md", "server/DESIGN.md", "services/DESIGN.md"} {
@@ -81,14 +86,29 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-// covers reports whether a page names a package, or has a pattern for it: dir/* stands for the
-// packages directly below dir, and dir/... for dir and everything below it.
-func covers(page, pkg string) bool {
-	names := []string{pkg, path.Dir(pkg) + "/*"}
-	for dir := pkg; dir != "."; dir = path.Dir(dir) {
-		names = append(names, dir+"/...")
+// treeOf returns the paths in a page's first code block. Each line begins with directories, and is indented by
+// two spaces for each directory above them.
+func treeOf(page string) (paths []string) {
+	var above []string
+	for line := range strings.Lines(fenced.FindString(page)) {
+		depth := (len(line) - len(strings.TrimLeft(line, " "))) / 2
+		for _, name := range strings.Fields(line) {
+			if !strings.HasSuffix(name, "/") && !strings.HasSuffix(name, "/...") {
+				break
+			}
+			above = append(above[:depth], name)
+			paths = append(paths, path.Join(above...))
+		}
 	}
-	return slices.ContainsFunc(names, func(name string) bool { return strings.Contains(page, "`"+name+"`") })
+	return paths
+}
+
+// covers reports whether a tree has a package. An entry dir/... stands for dir and everything below it.
+func covers(tree []string, pkg string) bool {
+	return slices.ContainsFunc(tree, func(entry string) bool {
+		dir, isPattern := strings.CutSuffix(entry, "/...")
+		return dir == pkg || isPattern && within(pkg, dir)
+	})
 }
 
 // anchors returns the anchors that GitHub gives to the headings of a page.
