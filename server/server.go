@@ -30,6 +30,7 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/internal/api/admin"
+	"github.com/stela-db/stela/server/internal/api/collectors"
 	"github.com/stela-db/stela/server/internal/api/httpapi"
 	"github.com/stela-db/stela/server/internal/api/kafka"
 	"github.com/stela-db/stela/server/internal/api/registry"
@@ -404,6 +405,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	if err != nil {
 		return err
 	}
+	collectors.Register(s.registry, s.broker, s.admin, s.queues, s.config.Version)
 	s.addCloser("http front", s.http.Close)
 	s.addCloser("access control", control.Close)
 	s.addCloser("last backup point", s.finishBackup)

@@ -89,7 +89,7 @@ type seriesDoc struct {
 // allSeries finds the series in the source code that registers them, because a node omits some until they have a value.
 func allSeries(t *testing.T) map[string]seriesDoc {
 	all := map[string]seriesDoc{}
-	for _, folder := range []string{"internal/metrics", "internal/schemas", "server", "server/internal/api/httpapi", "server/internal/api/kafka", "server/internal/partitions/broker", "server/internal/queues/queue", "server/internal/api/registry"} {
+	for _, folder := range []string{"internal/metrics", "internal/schemas", "server", "server/internal/api/httpapi", "server/internal/api/collectors", "server/internal/api/kafka", "server/internal/partitions/broker", "server/internal/queues/queue", "server/internal/api/registry"} {
 		files, err := filepath.Glob(filepath.Join("..", "..", filepath.FromSlash(folder), "*.go"))
 		if err != nil {
 			t.Fatal(err)

@@ -117,9 +117,9 @@ var mutants = []mutant{
 		test: "./server/internal/api/httpapi TestBodiesOfEveryRoute",
 	},
 	{
-		name: "http: the body is read before the permission is checked", file: "server/internal/api/httpapi/route.go",
-		from: "s.guard(needed, s.withHistory(afterBody(handler)))",
-		to:   "afterBody(s.guard(needed, s.withHistory(handler)))",
+		name: "http: the body is read before the permission is checked", file: "server/internal/api/httpapi/router.go",
+		from: "rt.guard.protect(needed, rt.history.withHeader(afterBody(handler)))",
+		to:   "afterBody(rt.guard.protect(needed, rt.history.withHeader(handler)))",
 		test: "./server/internal/api/httpapi TestBodiesOfEveryRoute",
 	},
 	{

@@ -76,6 +76,9 @@ var layers = map[string][]string{
 		"server/internal/events/erasure", "server/internal/events/tags", "server/internal/api/browse", "server/internal/queues/delivery", "server/tier",
 	},
 	"server/internal/api/kafka": {"log/record", "server/internal/partitions/broker", "server/internal/security/access", "server/internal/cluster/meta", "server/internal/coordination/group", "server/internal/coordination/transaction", "server/internal/queues/delivery", "server/internal/queues/queue"},
+	"server/internal/api/collectors": {
+		"log/record", "server/internal/partitions/broker", "server/internal/cluster/meta", "server/internal/coordination/group", "server/internal/api/admin", "server/internal/queues/queue",
+	},
 	"server/internal/api/httpapi": {
 		"log/record", "server/internal/partitions/broker", "server/internal/events/eventstore", "server/internal/security/access", "server/internal/cluster/meta", "server/internal/coordination/group",
 		"server/internal/events/erasure", "server/internal/events/streams", "server/internal/events/subscription", "server/internal/events/tags", "server/internal/api/admin", "server/internal/api/browse", "server/internal/queues/delivery", "server/internal/queues/queue",
@@ -85,7 +88,7 @@ var layers = map[string][]string{
 		"log", "log/index", "log/record", "replication",
 		"server/internal/security/access", "server/internal/security/auditlog", "server/internal/partitions/broker", "server/internal/cluster/meta", "server/internal/api/kafka", "server/internal/api/httpapi", "server/internal/recovery",
 		"server/internal/api/admin", "server/internal/api/console", "server/internal/queues/queue", "server/backup", "server/internal/cluster/membership", "server/internal/api/browse", "server/internal/events/subscription", "server/tier",
-		"server/internal/api/registry", "server/internal/freememory",
+		"server/internal/api/collectors", "server/internal/api/registry", "server/internal/freememory",
 	},
 	"client":              {},
 	"services/shop":       {"client", "services"},

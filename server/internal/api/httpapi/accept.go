@@ -3,6 +3,8 @@ package httpapi
 import (
 	"strconv"
 	"strings"
+
+	"github.com/stela-db/stela/internal/httpserver"
 )
 
 // prefersToPage reports whether an Accept header (RFC 9110) prefers another form of a read to the usual page
@@ -35,4 +37,14 @@ func weightOf(parameters string) float64 {
 		}
 	}
 	return 1
+}
+
+// prefers reports whether a request has a preference (RFC 7240).
+func prefers(r *httpserver.Request, wanted string) bool {
+	for preference := range strings.SplitSeq(r.Header("Prefer"), ",") {
+		if strings.EqualFold(strings.TrimSpace(preference), wanted) {
+			return true
+		}
+	}
+	return false
 }

@@ -8,17 +8,33 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
+
+// An accessHandler answers questions about users and their permissions.
+type accessHandler struct {
+	broker  *broker.Broker
+	control *access.Control // nil without access control
+	guard   *guard
+	address *kafkaAddress
+}
+
+func (h *accessHandler) addRoutes(routes *router) {
+	routes.add("GET", "/v1/access", "access", anyUser, h.ask)
+	routes.add("GET", "/v1/access/self", "access_self", anyUser, h.self)
+	routes.addThrottled("GET", "/v1/access/rules", "access_rules", onCluster(access.Describe), access.RequestPercentage, h.rules)
+	routes.add("GET", "/v1/access/explanation", "access_explanation", onCluster(access.Describe), h.explain)
+}
 
 // accessBody is the response to an allowed question, as in openapi.yaml.
 type accessBody struct {
 	Principal string `json:"principal"`
 }
 
-// access tells programs that have clients of their own, such as the order services, who these are and whether they may do something.
+// ask tells programs that have clients of their own, such as the order services, who these are and whether they may do something.
 // The response is what such a client would get who asked for the thing itself.
-func (s *Server) access(r *httpserver.Request) error {
+func (h *accessHandler) ask(r *httpserver.Request) error {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "resource", "operation", "principal", "host")
 	if err != nil {
 		return badRequest("%v", err)
@@ -27,15 +43,15 @@ func (s *Server) access(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	if s.config.Access == nil {
+	if h.control == nil {
 		return respondValue(r, accessBody{string(access.Anonymous)})
 	}
-	client, err := s.subject(r, query["principal"], query["host"])
+	client, err := h.subject(r, query["principal"], query["host"])
 	if err != nil {
 		return err
 	}
 	if operation != 0 {
-		if err := s.check(r, client, operation, resource); err != nil {
+		if err := h.guard.check(r, client, operation, resource); err != nil {
 			return err
 		}
 	}
@@ -69,7 +85,7 @@ func parseQuestion(operation, resource string) (access.Operation, access.Resourc
 
 // subject returns whom a question is about: whoever asks, unless the request names another principal or has another one's certificate.
 // Only who may see the ACLs may ask about others.
-func (s *Server) subject(r *httpserver.Request, principal, host string) (*access.Client, error) {
+func (h *accessHandler) subject(r *httpserver.Request, principal, host string) (*access.Client, error) {
 	asking := clientOf(r)
 	about := *asking
 	if host != "" {
@@ -83,7 +99,7 @@ func (s *Server) subject(r *httpserver.Request, principal, host string) (*access
 	if principal == "" && certificate == "" {
 		return &about, nil
 	}
-	if err := s.check(r, asking, access.Describe, access.TheCluster); err != nil {
+	if err := h.guard.check(r, asking, access.Describe, access.TheCluster); err != nil {
 		return nil, errors.Join(errors.New("to ask about others"), err)
 	}
 	about.Principal, about.Asker = access.Principal(principal), asking
@@ -92,10 +108,10 @@ func (s *Server) subject(r *httpserver.Request, principal, host string) (*access
 		if err != nil {
 			return nil, badRequest("%v", err)
 		}
-		about.Principal = s.config.Access.PrincipalOf(shown)
+		about.Principal = h.control.PrincipalOf(shown)
 	}
-	if err := s.config.Access.CheckLease(r.Context, about.Principal); err != nil {
+	if err := h.control.CheckLease(r.Context, about.Principal); err != nil {
 		return nil, err
 	}
-	return &about, s.admit(&about)
+	return &about, h.guard.logins.admit(&about)
 }

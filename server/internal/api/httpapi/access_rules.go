@@ -54,31 +54,23 @@ func aclOf(a *access.ACL) aclBody {
 	return aclBody{string(a.Principal), a.Host, a.Permission.String(), a.Operation.String(), a.Resource.String(), a.Pattern.String(), a.Name}
 }
 
-// authorizer returns the node's authorizer. It is nil, and allows everything, without access control.
-func (s *Server) authorizer() *access.Authorizer {
-	if s.config.Access == nil {
-		return nil
-	}
-	return s.config.Access.Authorizer
-}
-
 // self tells a client who and where it is, and what it may do that concerns no single resource.
-func (s *Server) self(r *httpserver.Request) error {
+func (h *accessHandler) self(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	b := s.config.Broker
+	b := h.broker
 	body := selfBody{
-		Principal: string(access.Anonymous), Operations: s.operationsOn(r, access.TheCluster), CreatesTopics: true,
+		Principal: string(access.Anonymous), Operations: h.guard.operationsOn(r, access.TheCluster), CreatesTopics: true,
 		Cluster: b.ClusterID(), Node: b.Node(), OtherNodes: []string{},
 	}
-	if body.Authentication = s.config.Access != nil; body.Authentication {
+	if body.Authentication = h.control != nil; body.Authentication {
 		client := clientOf(r)
-		body.Principal, body.ReadsAuditLog = string(client.Principal), s.allows(r, access.Read, topicNamed(access.AuditTopic))
-		body.CreatesTopics = s.allows(r, access.Create, access.TheCluster) || s.authorizer().AllowsSome(client, access.Create, access.Topic)
+		body.Principal, body.ReadsAuditLog = string(client.Principal), h.guard.allows(r, access.Read, topicNamed(access.AuditTopic))
+		body.CreatesTopics = h.guard.allows(r, access.Create, access.TheCluster) || h.guard.authorizer().AllowsSome(client, access.Create, access.Topic)
 	}
 	for _, node := range b.View().Brokers() {
-		switch listeners := s.advertised(node.Listeners); {
+		switch listeners := h.address.advertised(node.Listeners); {
 		case node.Node != b.Node() && node.HTTPAddress != "":
 			body.OtherNodes = append(body.OtherNodes, node.HTTPAddress)
 		case node.Node == b.Node() && len(listeners) > 0 && listeners[0].Host != "":
@@ -89,11 +81,11 @@ func (s *Server) self(r *httpserver.Request) error {
 }
 
 // rules returns the users that have a password or are super users, and all ACLs.
-func (s *Server) rules(r *httpserver.Request) error {
+func (h *accessHandler) rules(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	rules, body := s.config.Broker.View().Access(), rulesBody{Users: []userBody{}, ACLs: []aclBody{}}
+	rules, body := h.broker.View().Access(), rulesBody{Users: []userBody{}, ACLs: []aclBody{}}
 	for name, mechanisms := range rules.Users() {
 		user := userBody{Name: name}
 		for _, m := range mechanisms {
@@ -101,7 +93,7 @@ func (s *Server) rules(r *httpserver.Request) error {
 		}
 		body.Users = append(body.Users, user)
 	}
-	if a := s.authorizer(); a != nil && s.seesSuperUsers(r) {
+	if a := h.guard.authorizer(); a != nil && h.seesSuperUsers(r) {
 		for _, super := range a.SuperUsers {
 			if i := slices.IndexFunc(body.Users, func(u userBody) bool { return access.UserPrincipal(u.Name) == super }); i >= 0 {
 				body.Users[i].Super = true
@@ -120,13 +112,13 @@ func (s *Server) rules(r *httpserver.Request) error {
 }
 
 // seesSuperUsers reports whether the client is an administrator. The list would tell others whose password to guess.
-func (s *Server) seesSuperUsers(r *httpserver.Request) bool {
-	return s.allows(r, access.Alter, access.TheCluster)
+func (h *accessHandler) seesSuperUsers(r *httpserver.Request) bool {
+	return h.guard.allows(r, access.Alter, access.TheCluster)
 }
 
 // explain says whether a user may do something, and why. Unlike /v1/access it is only a question, so
 // the audit log records no refusal.
-func (s *Server) explain(r *httpserver.Request) error {
+func (h *accessHandler) explain(r *httpserver.Request) error {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "principal", "operation", "resource", "host")
 	if err == nil && (query["principal"] == "" || query["operation"] == "") {
 		err = errors.New("ask like ?principal=alice&operation=read&resource=topic:orders")
@@ -145,7 +137,7 @@ func (s *Server) explain(r *httpserver.Request) error {
 		}
 		about.Host = access.CanonicalHost(host)
 	}
-	authorizer, hidden := s.authorizer(), !s.seesSuperUsers(r)
+	authorizer, hidden := h.guard.authorizer(), !h.seesSuperUsers(r)
 	if hidden {
 		authorizer = new(*authorizer)
 		authorizer.SuperUsers = nil

@@ -35,7 +35,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	control := &access.Control{
 		Authorizer: &access.Authorizer{Rules: func() *access.Rules { return &access.Rules{} }}, Auditor: audit,
 	}
-	withGateway(t, Config{Access: control}, func(g *testGateway) {
+	withServer(t, Config{Access: control}, func(g *testServer) {
 		for target, status := range map[string]int{"/health/live": 200, "/openapi.yaml": 200, "/metrics": 403, streamPath: 403} {
 			if got := g.request("GET", target, ""); got.status != status {
 				t.Errorf("%s: %d %s", target, got.status, got.body)

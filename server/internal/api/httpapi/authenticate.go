@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
@@ -21,39 +23,46 @@ const (
 // errNotAuthenticated is wrapped by all errors that are answered with 401.
 var errNotAuthenticated = errors.New("not authenticated")
 
+// logins finds out who sends a request. Its methods are called only on a node with access control.
+type logins struct {
+	control       *access.Control
+	logger        *slog.Logger
+	failureLogged atomic.Int64 // when, in nanoseconds of Unix time
+}
+
 // authenticate returns who sends a request: whom its Authorization header names, otherwise whom its certificate is for.
-func (s *Server) authenticate(r *httpserver.Request) (*access.Client, error) {
+func (l *logins) authenticate(r *httpserver.Request) (*access.Client, error) {
 	client := &access.Client{Principal: access.Anonymous, Host: r.RemoteHost()}
 	authorization, err := r.Authorization()
 	if err == nil && authorization != "" {
-		client.Principal, err = s.login(r.Context, authorization)
+		client.Principal, err = l.login(r.Context, authorization)
 	}
 	if err != nil {
-		return nil, s.refuseLogin(r, client, err)
+		return nil, l.refuseLogin(r, client, err)
 	}
 	if certificate := r.PeerCertificate(); authorization == "" && certificate != nil {
-		client.Principal = s.config.Access.PrincipalOf(certificate)
+		client.Principal = l.control.PrincipalOf(certificate)
 	}
-	return client, s.admit(client)
+	return client, l.admit(client)
 }
 
 // admit returns an error for those who have not said who they are, if that is required.
-func (s *Server) admit(client *access.Client) error {
+func (l *logins) admit(client *access.Client) error {
 	if client.Principal == access.Nobody {
 		return fmt.Errorf("%w: the certificate's subject yields no valid user name; use a certificate with a common name", errNotAuthenticated)
 	}
-	if client.Principal == access.Anonymous && s.config.Access.Required {
+	if client.Principal == access.Anonymous && l.control.Required {
 		return fmt.Errorf("%w: send a user's name and password or a token, or show a client certificate", errNotAuthenticated)
 	}
 	return nil
 }
 
 // login returns the user that an Authorization header names.
-func (s *Server) login(ctx context.Context, authorization string) (access.Principal, error) {
+func (l *logins) login(ctx context.Context, authorization string) (access.Principal, error) {
 	scheme, token, _ := strings.Cut(authorization, " ")
 	switch {
 	case strings.EqualFold(scheme, "Bearer"):
-		principal, _, err := s.config.Access.Authenticator.CheckToken(ctx, strings.TrimSpace(token))
+		principal, _, err := l.control.Authenticator.CheckToken(ctx, strings.TrimSpace(token))
 		return principal, err
 	case !strings.EqualFold(scheme, "Basic"):
 		return "", errors.New("unknown scheme of the Authorization header")
@@ -62,21 +71,21 @@ func (s *Server) login(ctx context.Context, authorization string) (access.Princi
 	if !ok {
 		return "", errors.New("malformed Authorization header")
 	}
-	return access.UserPrincipal(user), s.config.Access.Authenticator.CheckPassword(user, password)
+	return access.UserPrincipal(user), l.control.Authenticator.CheckPassword(user, password)
 }
 
 // refuseLogin logs why a login failed and returns the response, which does not say it.
-func (s *Server) refuseLogin(r *httpserver.Request, client *access.Client, cause error) error {
+func (l *logins) refuseLogin(r *httpserver.Request, client *access.Client, cause error) error {
 	now := time.Now().UnixNano()
-	if last := s.loginFailureLogged.Load(); time.Duration(now-last).Abs() >= failedLoginLogInterval && s.loginFailureLogged.CompareAndSwap(last, now) {
-		s.logger.Warn("http: authentication failed", "remote", client.Host, "error", cause)
+	if last := l.failureLogged.Load(); time.Duration(now-last).Abs() >= failedLoginLogInterval && l.failureLogged.CompareAndSwap(last, now) {
+		l.logger.Warn("http: authentication failed", "remote", client.Host, "error", cause)
 	}
 	authorization := string(r.HTTP.Request.Header.Peek("Authorization"))
 	user, _, _ := httpserver.ParseBasic(authorization)
 	if scheme, token, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "Bearer") {
-		user = s.config.Access.Authenticator.ClaimedUser(strings.TrimSpace(token))
+		user = l.control.Authenticator.ClaimedUser(strings.TrimSpace(token))
 	}
-	s.config.Access.LoginFailed(client, r.Route(), user)
+	l.control.LoginFailed(client, r.Route(), user)
 	if errors.Is(cause, access.ErrProviderUnavailable) {
 		return access.ErrProviderUnavailable // The details are only for the log.
 	}
@@ -93,10 +102,29 @@ func (s *Server) refuseLogin(r *httpserver.Request, client *access.Client, cause
 }
 
 // challenge says in the response to a client that has to log in how it can.
-func (s *Server) challenge(r *httpserver.Request) {
+func (l *logins) challenge(r *httpserver.Request) {
 	header := &r.HTTP.Response.Header
 	header.Set("WWW-Authenticate", `Basic realm="stela", charset="UTF-8"`)
-	if authenticator := s.config.Access.Authenticator; authenticator != nil && authenticator.OAuth != nil {
+	if authenticator := l.control.Authenticator; authenticator != nil && authenticator.OAuth != nil {
 		header.Add("WWW-Authenticate", `Bearer realm="stela"`)
 	}
+}
+
+// checkLease returns an error if a request depends on users and ACLs that may be out of date. It
+// comes before the login, which stale rules could wrongly reject as well as wrongly accept.
+func (l *logins) checkLease(r *httpserver.Request) error {
+	principal := access.Anonymous
+	if len(r.HTTP.Request.Header.Peek("Authorization")) > 0 {
+		principal = ""
+	} else if certificate := r.PeerCertificate(); certificate != nil && l.control.Lease != nil {
+		principal = l.control.PrincipalOf(certificate)
+	}
+	return l.control.CheckLease(r.Context, principal)
+}
+
+func checkSession(session httpserver.Session) error {
+	if session != nil && session.Ended() {
+		return fmt.Errorf("%w: the session has ended", errNotAuthenticated)
+	}
+	return nil
 }

@@ -9,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/internal/placed"
-	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
@@ -118,14 +116,4 @@ func TestClosedTopicBelongsToItsCreator(t *testing.T) {
 			n.completeCopy("bob", topic, nil)
 		}
 	})
-}
-
-func TestClosedTopicOfAnEarlierLevelHasNoCreator(t *testing.T) {
-	withSecuredNode(t, func(n *securedNode) {
-		n.request(who{certificate: true}, "POST", "/v1/topics", `{"name":"t","configs":{"copy.source":"old"}}`)
-		n.addUser("bob", "secret")
-		n.allow(acl("bob", "t", kadm.OpWrite))
-		n.allow(acl("bob", "t", kadm.OpCreate))
-		n.completeCopy("bob", "t", nil)
-	}, func(config *server.Config) { config.HoldFeatureLevel = uint32(meta.TopicCreators) - 1 })
 }

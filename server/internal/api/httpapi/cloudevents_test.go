@@ -14,7 +14,7 @@ import (
 
 // TestAppendInBinaryMode appends one event in binary mode: attributes as headers, data as the body.
 func TestAppendInBinaryMode(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var got *eventstore.AppendRequest
 		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
@@ -62,7 +62,7 @@ func TestAppendInBinaryMode(t *testing.T) {
 // TestStructuredWithAttributeHeaders: events in structured mode and batches may also have the headers of
 // binary mode.
 func TestStructuredWithAttributeHeaders(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var got *eventstore.AppendRequest
 		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
@@ -85,7 +85,7 @@ func TestStructuredWithAttributeHeaders(t *testing.T) {
 
 // TestSameIDOfTwoSources: an append may have events of two sources with the same id.
 func TestSameIDOfTwoSources(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{}, nil
 		}
@@ -122,7 +122,7 @@ func TestReadStructured(t *testing.T) {
 
 // TestReadConditions: a client that has the stream's current version gets 304.
 func TestReadConditions(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		for _, test := range []struct {
 			events int64
 			header []string
@@ -154,7 +154,7 @@ func TestReadConditions(t *testing.T) {
 
 // TestEveryKeyHasAPath: a path is decoded exactly once, whatever the key contains.
 func TestEveryKeyHasAPath(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var key string
 		g.broker.read = func(_ context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			key = string(r.Key)

@@ -47,20 +47,20 @@ type (
 	}
 )
 
-// clusterHealth returns a diagnosis, and what each node says about itself.
-func (s *Server) clusterHealth(r *httpserver.Request) error {
+// health returns a diagnosis, and what each node says about itself.
+func (h *clusterHandler) health(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	h, view := s.config.Admin.Health(r.Context), s.config.Broker.View()
+	health, view := h.admin.Health(r.Context), h.broker.View()
 	body := healthBody{
-		Status: h.Status, Summary: h.Summary, NextStep: h.NextStep, Topics: view.TopicCount(), Partitions: view.PartitionCount(),
+		Status: health.Status, Summary: health.Summary, NextStep: health.NextStep, Topics: view.TopicCount(), Partitions: view.PartitionCount(),
 		FeatureLevel: view.Level(), Shards: []shardHealthBody{},
 	}
 	for _, bound := range metrics.LatencyBounds() {
 		body.LatencyBounds = append(body.LatencyBounds, bound.Seconds())
 	}
-	for _, n := range h.Nodes {
+	for _, n := range health.Nodes {
 		node := nodeHealthBody{
 			Node: n.Node, State: n.State, Problem: n.Problem, Version: n.Version, DiskBytes: max(0, n.DiskBytes), FreeBytes: max(0, n.FreeBytes),
 			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes, HeldLevel: n.HeldLevel, Warnings: n.Warnings,
@@ -74,7 +74,7 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 		}
 		body.Nodes = append(body.Nodes, node)
 	}
-	for _, shard := range h.Shards {
+	for _, shard := range health.Shards {
 		body.Shards = append(body.Shards, shardHealthBody{int(shard.Shard), shard.Leader, uint64(shard.Term), append([]int32{}, shard.InSync...), shard.Partitions})
 	}
 	return respondValue(r, body)

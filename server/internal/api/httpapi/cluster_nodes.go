@@ -29,29 +29,29 @@ type (
 )
 
 // nodes lists the nodes with their progress in joining, draining or leaving.
-func (s *Server) nodes(r *httpserver.Request) error {
+func (h *clusterHandler) nodes(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	body := nodeRolesBody{Shards: len(s.config.Broker.Status().Shards)}
-	for _, n := range s.config.Membership.Status() {
+	body := nodeRolesBody{Shards: len(h.broker.Status().Shards)}
+	for _, n := range h.membership.Status() {
 		body.Nodes = append(body.Nodes, nodeRoleBody{n.Node.Node, n.Address, string(n.State), n.Votes, n.Leads})
 	}
 	return respondValue(r, body)
 }
 
 // changeNode returns the handler of a change, which the cluster carries out after the response.
-func (s *Server) changeNode(change func(*membership.Service, context.Context, int32) error) httpserver.Handler {
+func (h *clusterHandler) changeNode(change func(*membership.Service, context.Context, int32) error) httpserver.Handler {
 	return func(r *httpserver.Request) error {
 		node, err := strconv.ParseInt(r.Variable("node"), 10, 32)
 		if err != nil {
 			return badRequest("%q is not the number of a node", truncate(r.Variable("node")))
 		}
-		if err := cmp.Or[error](noQuery(r), s.config.Broker.CheckQuorum()); err != nil {
+		if err := cmp.Or[error](noQuery(r), h.broker.CheckQuorum()); err != nil {
 			return err
 		}
-		err = change(s.config.Membership, r.Context, int32(node))
-		s.recordChange(r, access.Alter, access.TheCluster, map[string]any{"node": node}, err)
+		err = change(h.membership, r.Context, int32(node))
+		h.audit.recordChange(r, access.Alter, access.TheCluster, map[string]any{"node": node}, err)
 		switch {
 		case errors.Is(err, members.ErrRefused):
 			return newProblem(fasthttp.StatusConflict, "change-refused", "the nodes cannot be changed that way", "%v", err)

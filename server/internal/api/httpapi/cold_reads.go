@@ -16,22 +16,37 @@ import (
 // maxColdReads is well below the calls that a leader takes from this node at once.
 const maxColdReads = 16
 
+// coldReads runs the reads of events, which may have to wait for the tier.
+type coldReads struct {
+	memory *responseMemory
+	turns  chan struct{} // has an element for each read that may wait for the tier
+}
+
+func newColdReads(memory *responseMemory) *coldReads {
+	return &coldReads{memory: memory, turns: make(chan struct{}, min(maxColdReads, max(1, memory.total/memory.perResponse)))}
+}
+
+// pageBytes returns how large the page of a request may be.
+func (c *coldReads) pageBytes(r *httpserver.Request) int {
+	return quotaOf(r).readable(c.memory.perResponse)
+}
+
 // A bodyReader returns the body of a response. Unless it is patient, it fails with apierr.ErrLoading
 // rather than return a short page.
 type bodyReader func(ctx context.Context, patient bool) ([]byte, error)
 
-// respondWithEvents responds with a page of events, within the memory for responses.
-func (s *Server) respondWithEvents(r *httpserver.Request, read bodyReader) error {
-	held := int64(s.config.MaxResponseBytes)
-	if err := s.awaitMemory(r, held); err != nil {
+// respond responds with a page of events, within the memory for responses.
+func (c *coldReads) respond(r *httpserver.Request, read bodyReader) error {
+	held := int64(c.memory.perResponse)
+	if err := c.memory.await(r, held); err != nil {
 		return err
 	}
-	defer func() { s.responseMemory.Release(held) }()
+	defer func() { c.memory.Release(held) }()
 	body, err := read(patience.None(r.Context), false)
 	if errors.Is(err, apierr.ErrLoading) && !prefers(r, "wait=0") {
-		s.responseMemory.Release(held)
+		c.memory.Release(held)
 		held = 0
-		body, held, err = s.readCold(r, read)
+		body, held, err = c.readCold(r, read)
 	}
 	if err != nil {
 		return err
@@ -43,34 +58,26 @@ func (s *Server) respondWithEvents(r *httpserver.Request, read bodyReader) error
 	needed := min(held, int64(len(body)))
 	held -= needed
 	r.HTTP.Response.Header.SetContentType(contentBatch)
-	httpserver.SetBody(&r.HTTP.Response, body, func() { s.responseMemory.Release(needed) })
+	c.memory.send(r, body, needed)
 	return nil
 }
 
 // readCold returns a body and the memory that it has reserved for it.
-func (s *Server) readCold(r *httpserver.Request, read bodyReader) (body []byte, held int64, err error) {
+func (c *coldReads) readCold(r *httpserver.Request, read bodyReader) (body []byte, held int64, err error) {
 	defer quotaOf(r).pause()()
-	ctx := patience.For(r.Context, s.config.RequestTimeout/2) // That leaves time to send a short page.
+	ctx := patience.For(r.Context, c.memory.timeout/2) // That leaves time to send a short page.
 	select {
-	case s.coldTurns <- struct{}{}:
-		defer func() { <-s.coldTurns }()
+	case c.turns <- struct{}{}:
+		defer func() { <-c.turns }()
 	case <-r.Context.Done():
 		return nil, 0, fmt.Errorf("too many reads are waiting: %w", apierr.ErrLoading)
 	}
 	if body, err = read(ctx, true); err != nil {
 		return nil, 0, err
 	}
-	held = int64(min(len(body), s.config.MaxResponseBytes))
-	if err := s.awaitMemory(r, held); err != nil {
+	held = int64(min(len(body), c.memory.perResponse))
+	if err := c.memory.await(r, held); err != nil {
 		return nil, 0, err
 	}
 	return body, held, nil
-}
-
-func (s *Server) awaitMemory(r *httpserver.Request, bytes int64) error {
-	defer quotaOf(r).pause()()
-	if err := s.responseMemory.Acquire(r.Context, bytes, s.config.RequestTimeout); err != nil {
-		return outOfMemory("no memory for a response")
-	}
-	return nil
 }

@@ -40,7 +40,7 @@ func TestOneAddressHasItsLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	from := &remoteListener{Listener: raw, host: net.IPv4(192, 0, 2, 1)}
-	s := newServer(Config{MaxConnectionsPerIP: 3}.withDefaults(), brokerAPI{})
+	s := withoutBroker(Config{MaxConnectionsPerIP: 3})
 	s.listen(from)
 	served := make(chan error, 1)
 	go func() { served <- s.Serve() }()

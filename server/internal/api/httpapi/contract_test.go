@@ -191,7 +191,7 @@ func (d *document) checkReply(path, method string, got reply) {
 // The specification has exactly the routes of the server.
 func TestContractHasTheRoutes(t *testing.T) {
 	d := readContract(t)
-	s := newServer(Config{}.withDefaults(), brokerAPI{})
+	s := withoutBroker(Config{})
 	wanted := []string{"HEAD /v1/topics/{topic}/streams/{stream}"}
 	for _, route := range s.http.Routes() {
 		if route.Handler != nil {
@@ -246,7 +246,7 @@ func TestContractHasTheProblems(t *testing.T) {
 func TestResponsesMatchOpenAPI(t *testing.T) {
 	d := readContract(t)
 	const path = "/v1/topics/{topic}/streams/{stream}"
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var failure error
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{FirstVersion: 1, LastVersion: 2}, failure

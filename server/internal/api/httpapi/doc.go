@@ -1,7 +1,10 @@
 // Package httpapi is the HTTP server of a node: it reads and writes streams of events and plain records, administers topics and
 // groups, and serves health, metrics and information for operators. openapi.yaml specifies its routes and bodies; the server returns it at /openapi.yaml.
 //
-// The gateway handles HTTP and JSON and calls server/internal/partitions/broker. It does not know the log, replication or Kafka's protocol.
+// Each resource has a handler type that adds its own routes, and files whose names start with that of the resource, such as
+// streams.go and stream_read.go. handlers.go lists the handlers, and the parts that they share.
+//
+// The package handles HTTP and JSON and calls the broker. It does not know the log, replication or Kafka's protocol.
 // Events are stored as Kafka records with CloudEvents headers, so that any Kafka client can read them.
 //
 // An append that returns 201 or 200 is on the disks of a majority of the nodes. 503 means that it had no effect. 504

@@ -3,6 +3,8 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/valyala/fasthttp"
@@ -28,6 +30,8 @@ type errorMapping struct {
 	title  string
 	retry  bool // the same request may succeed soon
 }
+
+var mappings = errorMappings()
 
 // errorMappings returns the responses to all errors that handlers return. The first match counts.
 //
@@ -121,12 +125,11 @@ func errorMappings() []errorMapping {
 }
 
 // toProblem returns the response to an error of the broker. An error that is not in the table is an internal
-// error. Internal errors are logged and their text is not sent, as it may contain what clients should not
-// see.
-func (s *Server) toProblem(err error) *problem {
+// error. The text of an internal error is not sent, as it may contain what clients should not see.
+func toProblem(err error) *problem {
 	m := errorMapping{status: fasthttp.StatusInternalServerError, name: "internal", title: "internal error"}
-	if i := slices.IndexFunc(s.mappings, func(m errorMapping) bool { return errors.Is(err, m.cause) }); i >= 0 {
-		m = s.mappings[i]
+	if i := slices.IndexFunc(mappings, func(m errorMapping) bool { return errors.Is(err, m.cause) }); i >= 0 {
+		m = mappings[i]
 	}
 	p := &problem{Type: problemPrefix + m.name, Status: m.status, Title: m.title, Detail: err.Error()}
 	if m.retry {
@@ -134,9 +137,46 @@ func (s *Server) toProblem(err error) *problem {
 	}
 	if m.status == fasthttp.StatusInternalServerError {
 		p.Detail = "see the server's log"
-		if !errors.Is(err, httpserver.ErrPanic) { // which was logged with its stack
-			s.logger.Error("http request ended in an unexpected error", "error", err)
-		}
 	}
+	return p
+}
+
+// toLoggedProblem is toProblem for an error that may be internal, whose text goes to the log.
+func toLoggedProblem(logger *slog.Logger, err error) *problem {
+	p := toProblem(err)
+	if p.Status == fasthttp.StatusInternalServerError && !errors.Is(err, httpserver.ErrPanic) { // which was logged with its stack
+		logger.Error("http request ended in an unexpected error", "error", err)
+	}
+	return p
+}
+
+// asProblem is toLoggedProblem for an error that may already be a problem.
+func asProblem(logger *slog.Logger, err error) *problem {
+	if p, ok := errors.AsType[*problem](err); ok {
+		return p
+	}
+	return toLoggedProblem(logger, err)
+}
+
+func endedEarly(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, apierr.ErrTimedOut)
+}
+
+// definite returns the error of a request that changes nothing. Its outcome cannot be unknown, so
+// the result does not wrap apierr.ErrTimedOut, which would give 504.
+func definite(err error) error {
+	if endedEarly(err) {
+		return fmt.Errorf("%w: %s", apierr.ErrLeaderNotAvailable, err.Error())
+	}
+	return err
+}
+
+// changeProblem replaces the advice for appends, which is to retry with the same event ids.
+func changeProblem(err error) error {
+	if !errors.Is(err, apierr.ErrTimedOut) {
+		return err
+	}
+	p := newProblem(fasthttp.StatusGatewayTimeout, "outcome-unknown", "the outcome is unknown; check whether the change was made", "%v", err)
+	p.RetryAfter = 1
 	return p
 }

@@ -6,7 +6,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,12 +17,11 @@ import (
 
 // Every error of the broker and the metadata has a response.
 func TestEverySentinelIsMapped(t *testing.T) {
-	s := newServer(Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults(), brokerAPI{})
 	for _, sentinel := range apierr.Sentinels() {
-		if !slices.ContainsFunc(s.mappings, func(m errorMapping) bool { return errors.Is(m.cause, sentinel) }) {
+		if !slices.ContainsFunc(mappings, func(m errorMapping) bool { return errors.Is(m.cause, sentinel) }) {
 			t.Errorf("%q is not in the table", sentinel)
 		}
-		p := s.toProblem(fmt.Errorf("append to shard 1: %w", sentinel))
+		p := toProblem(fmt.Errorf("append to shard 1: %w", sentinel))
 		if p.Status < 400 || p.Type == "" || p.Title == "" || p.Detail == "" {
 			t.Errorf("%q: %+v", sentinel, p)
 		}
@@ -32,7 +30,7 @@ func TestEverySentinelIsMapped(t *testing.T) {
 		}
 	}
 	seen := map[error]bool{}
-	for _, m := range s.mappings {
+	for _, m := range mappings {
 		if seen[m.cause] {
 			t.Errorf("%q is in the table twice", m.cause)
 		}
@@ -70,8 +68,7 @@ func TestEveryReasonOfMetaIsMapped(t *testing.T) {
 
 // The text of an error that is not in the table is not sent to clients.
 func TestUnknownErrorIsHidden(t *testing.T) {
-	s := newServer(Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults(), brokerAPI{})
-	if p := s.toProblem(errors.New("open /var/lib/secret: no such file")); p.Status != 500 || strings.Contains(p.Error(), "secret") {
+	if p := toProblem(errors.New("open /var/lib/secret: no such file")); p.Status != 500 || strings.Contains(p.Error(), "secret") {
 		t.Errorf("%+v", p)
 	}
 }

@@ -10,7 +10,7 @@ import (
 // Routes returns the methods and paths that a node serves, as they are in the specification.
 func Routes() []string {
 	var all []string
-	for _, route := range newServer(Config{}.withDefaults(), brokerAPI{}).http.Routes() {
+	for _, route := range withoutBroker(Config{}).http.Routes() {
 		if route.Handler != nil {
 			all = append(all, route.Method+" "+strings.ReplaceAll(route.Path, "+}", "}"))
 		}

@@ -14,6 +14,7 @@ import (
 // A grant is the permission for a subscription or a backup. These outlive their requests, so the
 // permission is checked again before everything that is sent.
 type grant struct {
+	logins        *logins
 	client        *access.Client
 	authorization string             // the request's header
 	session       httpserver.Session // may be nil
@@ -26,23 +27,25 @@ type grant struct {
 	expires  time.Time     // of a token; zero for other credentials
 }
 
-// grantOf returns the grant of a request that went through guard, or nil without access control.
-func (s *Server) grantOf(r *httpserver.Request, o access.Operation, resource access.Resource) *grant {
-	if s.config.Access == nil {
+// grantOf returns the grant of a request that went through the guard, or nil without access control.
+func (g *guard) grantOf(r *httpserver.Request, o access.Operation, resource access.Resource) *grant {
+	if g.control == nil {
 		return nil
 	}
-	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), session: r.Session, route: r.Route(), operation: o, resource: resource}
+	return &grant{
+		logins: g.logins, client: clientOf(r), authorization: r.Header("Authorization"), session: r.Session, route: r.Route(), operation: o, resource: resource,
+	}
 }
 
-// renew returns an error if a grant no longer holds.
-func (s *Server) renew(ctx context.Context, g *grant) error {
+// renew returns an error if the grant no longer holds. A nil grant always holds.
+func (g *grant) renew(ctx context.Context) error {
 	if g == nil {
 		return nil
 	}
 	if err := checkSession(g.session); err != nil {
 		return err
 	}
-	control, leaseFor := s.config.Access, g.client.Principal
+	control, leaseFor := g.logins.control, g.client.Principal
 	if g.authorization != "" {
 		leaseFor = "" // as in checkLease
 	}
@@ -54,7 +57,7 @@ func (s *Server) renew(ctx context.Context, g *grant) error {
 		if scheme, token, _ := strings.Cut(g.authorization, " "); strings.EqualFold(scheme, "Bearer") {
 			_, g.expires, err = control.Authenticator.CheckToken(ctx, strings.TrimSpace(token))
 		} else {
-			_, err = s.login(ctx, g.authorization)
+			_, err = g.logins.login(ctx, g.authorization)
 		}
 		if errors.Is(err, access.ErrProviderUnavailable) {
 			return access.ErrProviderUnavailable

@@ -19,13 +19,8 @@ import (
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
-const (
-	// maxAuditedMoves keeps the details of a reset within a record of the audit log.
-	maxAuditedMoves = 500
-	// A reset needs only a consumer's permissions, and must not push other changes out of the audit
-	// log. A user may therefore carry out one per second, and it counts again for each movesPerReset.
-	movesPerReset = 25
-)
+// maxAuditedMoves keeps the details of a reset within a record of the audit log.
+const maxAuditedMoves = 500
 
 // A resetPlan is the preview of a reset, and also the request that carries it out. What the operator
 // has seen is therefore exactly what happens.
@@ -47,7 +42,7 @@ type moveBody struct {
 type resetTarget func(partition int32, from record.Offset) (record.Offset, error)
 
 // previewReset returns the offsets that a reset would store, and changes nothing.
-func (s *Server) previewReset(r *httpserver.Request) error {
+func (h *groupHandler) previewReset(r *httpserver.Request) error {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "topic", "partition", "to", "zone", "shift")
 	if err == nil && query["topic"] == "" {
 		err = errors.New("name a topic and a target, as in ?topic=orders&to=earliest")
@@ -55,10 +50,10 @@ func (s *Server) previewReset(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	if err := s.checkClient(r, access.Describe, topicNamed(query["topic"])); err != nil {
+	if err := h.guard.checkClient(r, access.Describe, topicNamed(query["topic"])); err != nil {
 		return err
 	}
-	topic, err := s.config.Broker.AppliedRecords(query["topic"])
+	topic, err := h.broker.AppliedRecords(query["topic"])
 	if err != nil {
 		return err
 	}
@@ -70,7 +65,7 @@ func (s *Server) previewReset(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	g, err := s.config.Admin.Group(r.Context, r.Variable("group"))
+	g, err := h.admin.Group(r.Context, r.Variable("group"))
 	if err != nil {
 		return err
 	}
@@ -151,20 +146,20 @@ func parseResetTarget(r *httpserver.Request, query map[string]string, topic brow
 }
 
 // setOffsets stores the offsets of a plan, unless the group or the topic has changed since its preview.
-func (s *Server) setOffsets(r *httpserver.Request) error {
+func (h *groupHandler) setOffsets(r *httpserver.Request) error {
 	var plan resetPlan
 	const example = `{"topic":"orders","partitions":[{"partition":0,"to":120}]}`
-	if err := s.decodeBody(r, &plan, example); err != nil {
+	if err := decodeBody(r, &plan, example); err != nil {
 		return err
 	}
 	name := r.Variable("group")
 	if name == "" || plan.Topic == "" || len(plan.Partitions) == 0 {
 		return badRequest("name a group in the path, and send a preview or JSON such as %s", example)
 	}
-	if err := s.checkClient(r, access.Read, topicNamed(plan.Topic)); err != nil {
+	if err := h.guard.checkClient(r, access.Read, topicNamed(plan.Topic)); err != nil {
 		return err
 	}
-	topic, err := s.findTopic(plan.Topic, true)
+	topic, err := findTopic(h.broker, plan.Topic, true)
 	if err != nil {
 		return err
 	}
@@ -180,27 +175,13 @@ func (s *Server) setOffsets(r *httpserver.Request) error {
 			audited[number(*m.Partition)] = map[string]any{"from": m.From, "to": m.To}
 		}
 	}
-	if err := s.admitReset(r, len(audited)); err != nil {
+	if err := h.quotas.admitReset(r, len(audited)); err != nil {
 		return err
 	}
-	err = s.config.Admin.SetOffsets(r.Context, name, topic, moves)
-	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "partitions": len(moves), "offsets": audited}, err); err != nil {
+	err = h.admin.SetOffsets(r.Context, name, topic, moves)
+	if h.audit.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "partitions": len(moves), "offsets": audited}, err); err != nil {
 		return changeProblem(err)
 	}
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
 	return nil
-}
-
-func (s *Server) admitReset(r *httpserver.Request, moves int) error {
-	if s.allows(r, access.Alter, access.TheCluster) {
-		return nil
-	}
-	limit := access.Limit{Type: access.ControllerMutationRate, Value: 1, User: s.quotaUser(r), ClientID: r.Route()}
-	wait := s.config.Meters.Reserve(&limit, float64(1+moves/movesPerReset))
-	if wait == 0 {
-		return nil
-	}
-	p := s.quotaExceeded(limit.User, &limit, wait)
-	p.Detail = "too many resets; consumers commit their offsets over Kafka's protocol"
-	return p
 }

@@ -11,9 +11,28 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/api/admin"
 	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/patience"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
+
+// A groupHandler describes and deletes consumer groups, and resets their offsets.
+type groupHandler struct {
+	broker *broker.Broker
+	admin  *admin.Admin
+	guard  *guard
+	audit  *auditor
+	quotas *throttler
+}
+
+func (h *groupHandler) addRoutes(routes *router) {
+	const path = "/v1/groups/{group}"
+	routes.addThrottled("GET", "/v1/groups", "groups", anyUser, access.RequestPercentage, h.list)
+	routes.addThrottled("GET", path, "group_describe", onGroup(access.Describe), access.RequestPercentage, h.describe)
+	routes.add("DELETE", path, "group_delete", onGroup(access.Delete), h.delete)
+	routes.addThrottled("GET", path+"/reset", "group_reset_preview", onGroup(access.Describe), access.RequestPercentage, h.previewReset) // and Describe on the topic
+	routes.add("PUT", path+"/offsets", "group_offsets", onGroup(access.Read), h.setOffsets)                                              // and Read on the topic
+}
 
 // maxTrailingMarkers is the largest lag for which a description checks whether it has any record.
 const maxTrailingMarkers = 8
@@ -71,17 +90,17 @@ func spanOf(s admin.Span) spanBody {
 }
 
 // describablePartitions leaves out the topics that the client may not describe.
-func (s *Server) describablePartitions(r *httpserver.Request, g *admin.Group) []admin.GroupPartition {
-	return slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool { return !s.allows(r, access.Describe, topicNamed(p.Topic)) })
+func (h *groupHandler) describablePartitions(r *httpserver.Request, g *admin.Group) []admin.GroupPartition {
+	return slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool { return !h.guard.allows(r, access.Describe, topicNamed(p.Topic)) })
 }
 
 // oldestAge returns how many milliseconds the oldest record that a group has not committed is old at least. It
 // returns -1 if there is no such record, and 0 if the age is unknown.
-func (s *Server) oldestAge(ctx context.Context, p *admin.GroupPartition) int64 {
+func (h *groupHandler) oldestAge(ctx context.Context, p *admin.GroupPartition) int64 {
 	if p.Lag() == 0 {
 		return -1
 	}
-	partition, err := s.config.Broker.Partition(p.Topic, p.Partition)
+	partition, err := h.broker.Partition(p.Topic, p.Partition)
 	if err != nil {
 		return 0
 	}
@@ -103,28 +122,28 @@ func (s *Server) oldestAge(ctx context.Context, p *admin.GroupPartition) int64 {
 	return age
 }
 
-// groups lists the groups of all nodes. As in Kafka, Describe on the cluster shows every name and
+// list lists the groups of all nodes. As in Kafka, Describe on the cluster shows every name and
 // state, but members and offsets need Describe on the group.
-func (s *Server) groups(r *httpserver.Request) error {
+func (h *groupHandler) list(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	all, err := s.config.Admin.Groups(r.Context)
+	all, err := h.admin.Groups(r.Context)
 	if err != nil {
 		return err
 	}
-	summaries, seesAll := []groupSummary{}, s.allows(r, access.Describe, access.TheCluster)
+	summaries, seesAll := []groupSummary{}, h.guard.allows(r, access.Describe, access.TheCluster)
 	for i := range all {
 		g := &all[i]
 		summary := groupSummary{groupHead: headOf(g)}
-		if s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}) {
+		if h.guard.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}) {
 			summary.Members, summary.Lag = new(len(g.Members)), new(int64)
-			for _, p := range s.describablePartitions(r, g) {
+			for _, p := range h.describablePartitions(r, g) {
 				summary.Topics = append(summary.Topics, p.Topic)
 				*summary.Lag += p.Lag()
 				summary.Lags = append(summary.Lags, p.Lag())
 				summary.Offsets = append(summary.Offsets, int64(p.Offset))
-				summary.Ages = append(summary.Ages, s.oldestAge(r.Context, &p))
+				summary.Ages = append(summary.Ages, h.oldestAge(r.Context, &p))
 			}
 			if *summary.Lag == 0 {
 				summary.Lags, summary.Offsets, summary.Ages = nil, nil, nil
@@ -138,27 +157,27 @@ func (s *Server) groups(r *httpserver.Request) error {
 	return respondValue(r, map[string]any{"groups": summaries})
 }
 
-func (s *Server) describeGroup(r *httpserver.Request) error {
-	g, err := s.config.Admin.Group(r.Context, r.Variable("group"))
+func (h *groupHandler) describe(r *httpserver.Request) error {
+	g, err := h.admin.Group(r.Context, r.Variable("group"))
 	if err = cmp.Or(noQuery(r), err); err != nil {
 		return err
 	}
-	body := groupDetails{groupHead: headOf(&g), Members: []memberBody{}, Partitions: []groupPartitionBody{}, Operations: s.operationsOn(r, groupOf(r))}
+	body := groupDetails{groupHead: headOf(&g), Members: []memberBody{}, Partitions: []groupPartitionBody{}, Operations: h.guard.operationsOn(r, groupOf(r))}
 	for _, m := range g.Members {
 		body.Members = append(body.Members, memberBody(m))
 	}
-	for _, p := range s.describablePartitions(r, &g) {
-		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), s.oldestAge(r.Context, &p), p.Member})
+	for _, p := range h.describablePartitions(r, &g) {
+		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), h.oldestAge(r.Context, &p), p.Member})
 	}
 	return respondValue(r, body)
 }
 
-func (s *Server) deleteGroup(r *httpserver.Request) error {
+func (h *groupHandler) delete(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	err := s.config.Admin.DeleteGroup(r.Context, r.Variable("group"))
-	if s.recordChange(r, access.Delete, groupOf(r), nil, err); err != nil {
+	err := h.admin.DeleteGroup(r.Context, r.Variable("group"))
+	if h.audit.recordChange(r, access.Delete, groupOf(r), nil, err); err != nil {
 		return changeProblem(err)
 	}
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)

@@ -19,15 +19,17 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
+	"github.com/stela-db/stela/server/internal/events/subscription"
 )
 
-// etagSuffix ends the entity tags of a testGateway.
+// etagSuffix ends the entity tags of a testServer.
 const etagSuffix = `-ab000000000000000000000000000000"`
 
-// A testGateway is a gateway in virtual time, on a network in memory, with a fake broker.
-type testGateway struct {
+// A testServer is a server in virtual time, on a network in memory, with a fake broker.
+type testServer struct {
 	t      *testing.T
 	server *Server
+	parts  *parts
 	pipes  *network.Pipes
 	client *http.Client
 	served chan error
@@ -54,12 +56,18 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// withGateway runs a test with a gateway in virtual time. When it returns, the gateway is closed and all its
+// withoutBroker returns a server for tests whose requests reach no handler.
+func withoutBroker(config Config) *Server {
+	config = config.withDefaults()
+	return newServer(config, newParts(&config, brokerAPI{}))
+}
+
+// withServer runs a test with a server in virtual time. When it returns, the server is closed and all its
 // goroutines have ended; otherwise synctest reports a deadlock.
-func withGateway(t *testing.T, config Config, test func(*testGateway)) {
+func withServer(t *testing.T, config Config, test func(*testServer)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		g := &testGateway{t: t, pipes: network.NewPipes(), served: make(chan error, 1), logged: &syncBuffer{}}
+		g := &testServer{t: t, pipes: network.NewPipes(), served: make(chan error, 1), logged: &syncBuffer{}}
 		g.broker = brokerAPI{
 			ready: func() error { return nil }, awaitMetadata: func(context.Context) {},
 			append: func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
@@ -71,7 +79,8 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 		}
 		config.Metrics = metrics.NewRegistry()
 		config.Logger = slog.New(slog.NewTextHandler(g.logged, nil))
-		g.server = newServer(config.withDefaults(), brokerAPI{
+		config = config.withDefaults()
+		g.parts = newParts(&config, brokerAPI{
 			ready: func() error { return g.broker.ready() }, awaitMetadata: func(context.Context) {},
 			append: func(ctx context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 				return g.broker.append(ctx, request)
@@ -79,10 +88,12 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 			read: func(ctx context.Context, request *eventstore.ReadRequest) (eventstore.Slice, error) {
 				return g.broker.read(ctx, request)
 			},
-			isUnused: func(context.Context, string) (bool, error) { return true, nil },
-			convert:  func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
-			topicID:  func(string) record.TopicID { return record.TopicID{0xab} },
+			appliedTopic: func(name string) (subscription.Topic, error) { return g.broker.appliedTopic(name) },
+			isUnused:     func(context.Context, string) (bool, error) { return true, nil },
+			convert:      func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
+			topicID:      func(string) record.TopicID { return record.TopicID{0xab} },
 		})
+		g.server = newServer(config, g.parts)
 		raw, err := g.pipes.Host("node").Listen("node:9644")
 		if err != nil {
 			t.Fatal(err)
@@ -102,7 +113,7 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 	})
 }
 
-func (g *testGateway) dial(ctx context.Context) (net.Conn, error) {
+func (g *testServer) dial(ctx context.Context) (net.Conn, error) {
 	return g.pipes.Host("client").Dial(ctx, "node:9644")
 }
 
@@ -114,7 +125,7 @@ type reply struct {
 }
 
 // request sends a request; header is a list of names and values.
-func (g *testGateway) request(method, target, body string, header ...string) reply {
+func (g *testServer) request(method, target, body string, header ...string) reply {
 	g.t.Helper()
 	request, err := http.NewRequestWithContext(g.t.Context(), method, "http://node"+target, bytes.NewReader([]byte(body)))
 	if err != nil {
@@ -136,7 +147,7 @@ func (g *testGateway) request(method, target, body string, header ...string) rep
 }
 
 // exchange sends text and returns everything that the server sends until it closes the connection.
-func (g *testGateway) exchange(text string) string {
+func (g *testServer) exchange(text string) string {
 	g.t.Helper()
 	conn, err := g.dial(g.t.Context())
 	if err != nil {

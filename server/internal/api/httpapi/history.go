@@ -2,36 +2,42 @@ package httpapi
 
 import (
 	"context"
-	"errors"
+	"encoding/hex"
 	"fmt"
-	"slices"
 
-	"github.com/valyala/fasthttp"
-
+	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 )
 
 // Cursors, event ids and entity tags are marked with the history in which they were counted. Plain
 // numbers belong to the history of the request's header, or else to the present one. Handlers check
 // both here, so the layers below know only one history.
 
+// histories marks the positions that clients get with the present history, and checks those that they send.
+type histories struct {
+	broker       *broker.Broker // nil in some tests
+	appliedTopic func(name string) (subscription.Topic, error)
+}
+
 // lineage is complete once the node knows any topic, because both arrive in one snapshot.
-func (s *Server) lineage() history.Lineage {
-	if s.config.Broker == nil {
+func (h *histories) lineage() history.Lineage {
+	if h.broker == nil {
 		return nil
 	}
-	return s.config.Broker.View().Lineage()
+	return h.broker.View().Lineage()
 }
 
 // mark ties a token to the present history.
-func (s *Server) mark(token string) string { return s.lineage().Present().Mark(token) }
+func (h *histories) mark(token string) string { return h.lineage().Present().Mark(token) }
 
-// withHistory validates the request's history header and sets that of the response.
-func (s *Server) withHistory(handler httpserver.Handler) httpserver.Handler {
+// withHeader validates the request's history header and sets that of the response.
+func (h *histories) withHeader(handler httpserver.Handler) httpserver.Handler {
 	return func(r *httpserver.Request) error {
 		if text := r.Header(history.Header); text != "" {
 			if _, err := history.Parse(text); err != nil {
@@ -39,33 +45,33 @@ func (s *Server) withHistory(handler httpserver.Handler) httpserver.Handler {
 			}
 		}
 		err := handler(r)
-		if present := s.lineage().Present(); present != history.Original {
+		if present := h.lineage().Present(); present != history.Original {
 			r.SetHeader(history.Header, present.String())
 		}
 		return err
 	}
 }
 
-// historyOf returns the history of a request's plain numbers.
-func (s *Server) historyOf(r *httpserver.Request) history.ID {
+// of returns the history of a request's plain numbers.
+func (h *histories) of(r *httpserver.Request) history.ID {
 	if text := r.Header(history.Header); text != "" {
-		id, _ := history.Parse(text) // withHistory has validated it.
+		id, _ := history.Parse(text) // withHeader has validated it.
 		return id
 	}
-	return s.lineage().Present()
+	return h.lineage().Present()
 }
 
 // checkVersion returns an error unless a stream of the request's topic has the same event at a
 // version as it had in a history. A negative version names no event.
-func (s *Server) checkVersion(r *httpserver.Request, id history.ID, stream string, version int64) error {
-	if version < 0 || id == s.lineage().Present() {
+func (h *histories) checkVersion(r *httpserver.Request, id history.ID, stream string, version int64) error {
+	if version < 0 || id == h.lineage().Present() {
 		return nil
 	}
-	topic, err := s.broker.appliedTopic(r.Variable("topic"))
+	topic, err := h.appliedTopic(r.Variable("topic"))
 	if err != nil {
 		return err
 	}
-	return checkSharedVersion(r.Context, s.lineage(), id, topic, []byte(stream), version)
+	return checkSharedVersion(r.Context, h.lineage(), id, topic, []byte(stream), version)
 }
 
 func checkSharedVersion(ctx context.Context, lineage history.Lineage, id history.ID, topic subscription.Topic, key []byte, version int64) error {
@@ -84,47 +90,23 @@ func checkSharedVersion(ctx context.Context, lineage history.Lineage, id history
 	return err
 }
 
-// resolveTags adds the versions of those entity tags to their lists that the present history shares.
-// If-Match fails with the cause if all its tags are lost.
-func (s *Server) resolveTags(r *httpserver.Request, match, noneMatch *tagList) error {
-	if listed := len(match.tags) + len(noneMatch.tags); listed > maxListedVersions && len(s.lineage()) > 0 {
-		return badRequest("if-match and if-none-match list %d versions, limit %d", listed, maxListedVersions)
+// checkPlace returns an error if the client knows an offset from before a restore, after which it may
+// belong to another message. The topic may be nil.
+func (h *histories) checkPlace(r *httpserver.Request, topic *meta.Topic, partition int32, offset record.Offset) error {
+	if topic == nil {
+		return nil
 	}
-	for _, list := range []*tagList{match, noneMatch} {
-		var lost error
-		for _, tag := range list.tags {
-			if tag.plain {
-				tag.history = s.historyOf(r)
-			}
-			switch err := s.checkVersion(r, tag.history, r.Variable("stream"), tag.version); {
-			case errors.Is(err, history.ErrLost):
-				lost = err
-			case err != nil:
-				return err
-			default:
-				list.versions = append(list.versions, tag.version)
-			}
-		}
-		slices.Sort(list.versions)
-		if list.versions = slices.Compact(list.versions); list == match && lost != nil && len(list.versions) == 0 && !list.star {
-			p := s.toProblem(lost)
-			p.Status = fasthttp.StatusPreconditionFailed
-			return p
-		}
-	}
-	return nil
+	return h.lineage().Check(h.of(r), topic.ID, partition, int64(offset)+1)
 }
 
-// conditionsOf returns the conditions of a request that changes a stream.
-func (s *Server) conditionsOf(r *httpserver.Request) (appendConditions, error) {
-	c, err := parseAppendConditions(&r.HTTP.Request.Header, s.broker.topicID(r.Variable("topic")))
-	if err != nil {
-		return c, badRequest("%v", err)
+// revisionOf returns a text that changes whenever records that were read from a topic may have become different.
+// The part before the slash changes with a restore or a new topic, and the rest with an erasure. Callers take it
+// before they read, so that a change during the read shows in the next revision.
+func (h *histories) revisionOf(name string) (string, error) {
+	topic := h.broker.View().TopicByName(name)
+	if topic == nil {
+		return "", fmt.Errorf("topic %q: %w", name, apierr.ErrUnknownTopicOrPartition)
 	}
-	if c.hasTags() {
-		err = s.resolveTags(r, &c.match, &c.noneMatch)
-	} else {
-		err = s.checkVersion(r, s.historyOf(r), r.Variable("stream"), int64(c.expected))
-	}
-	return c, err
+	redactions, err := h.broker.Redactions(topic)
+	return fmt.Sprintf("%s/%d", h.mark(hex.EncodeToString(topic.ID[:])), redactions), err
 }

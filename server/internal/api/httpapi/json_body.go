@@ -9,13 +9,15 @@ import (
 	"io"
 	"strings"
 
+	"github.com/valyala/fasthttp"
+
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/httpserver"
 )
 
 // decodeBody reads a request whose body is one JSON object and that has no query. example shows the
 // client what to send instead. Any media type will do, because curl's default is that of forms.
-func (s *Server) decodeBody(r *httpserver.Request, into any, example string) error {
+func decodeBody(r *httpserver.Request, into any, example string) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
@@ -28,13 +30,6 @@ func (s *Server) decodeBody(r *httpserver.Request, into any, example string) err
 	}
 	if err != nil {
 		return badRequest("%v; send JSON such as %s", err, example)
-	}
-	return nil
-}
-
-func noQuery(r *httpserver.Request) error {
-	if _, err := parseQuery(r.HTTP.URI().QueryString()); err != nil {
-		return badRequest("%v", err)
 	}
 	return nil
 }
@@ -94,4 +89,15 @@ func (t jsonText) pointer() *string {
 		return nil
 	}
 	return new(string(t.bytes))
+}
+
+// bodyOf returns the request's body, which must not be compressed.
+func bodyOf(r *httpserver.Request) ([]byte, error) {
+	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
+		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
+			return nil, newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
+				"content-encoding %q: send the body as it is", truncate(string(encoding)))
+		}
+	}
+	return r.Body()
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/valyala/fasthttp"
 
@@ -34,4 +35,18 @@ func outOfMemory(format string, args ...any) *problem {
 	p := newProblem(fasthttp.StatusServiceUnavailable, "overloaded", "server overloaded", format, args...)
 	p.RetryAfter = 1
 	return p
+}
+
+// foreignSite is the response to a request that a page of another site must not make.
+func foreignSite(reason error) *problem {
+	return newProblem(fasthttp.StatusForbidden, "foreign-site", "the request comes from another site", "%v", reason)
+}
+
+// truncate shortens text from a client for use in a response.
+func truncate(s string) string {
+	const limit = 100
+	if len(s) <= limit {
+		return s
+	}
+	return strings.ToValidUTF8(s[:limit], "") + "..."
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
+	"github.com/stela-db/stela/log/record"
 )
 
 // parseQuery parses a query that may have each of the allowed parameters once, and no others.
@@ -110,4 +112,27 @@ func isBackward(direction string) (bool, error) {
 		return false, fmt.Errorf("direction %q: wanted forward or backward", truncate(direction))
 	}
 	return direction == "backward", nil
+}
+
+func noQuery(r *httpserver.Request) error {
+	if _, err := parseQuery(r.HTTP.URI().QueryString()); err != nil {
+		return badRequest("%v", err)
+	}
+	return nil
+}
+
+// parsePlace parses the parameters partition and offset, which default to 0.
+func parsePlace(values map[string]string) (int32, record.Offset, error) {
+	partition, badPartition := parseNumber(values, "partition", 0, 0, math.MaxInt32)
+	offset, badOffset := parseNumber(values, "offset", 0, 0, math.MaxInt64>>1)
+	return int32(partition), record.Offset(offset), cmp.Or(badPartition, badOffset)
+}
+
+// parseVersion parses a version, which consists of digits only.
+func parseVersion(text string) (int64, error) {
+	version, err := strconv.ParseUint(text, 10, 63)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a number from 0", truncate(text))
+	}
+	return int64(version), nil
 }

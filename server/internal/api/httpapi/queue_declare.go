@@ -25,82 +25,82 @@ type queueChange struct {
 
 const queueExample = `{"topics":["mail"],"from":"earliest","configs":{"share.delivery.count.limit":8}}`
 
-// declareQueue creates a queue, or adds topics and configs to one. Workers call it when they start, so
+// declare creates a queue, or adds topics and configs to one. Workers call it when they start, so
 // it succeeds if there is nothing to change.
-func (s *Server) declareQueue(r *httpserver.Request) error {
+func (h *queueHandler) declare(r *httpserver.Request) error {
 	var body queueChange
-	if err := s.decodeBody(r, &body, queueExample); err != nil {
+	if err := decodeBody(r, &body, queueExample); err != nil {
 		return err
 	}
-	d, err := s.parseDeclaration(r, &body)
+	d, err := h.parseDeclaration(r, &body)
 	if err != nil {
 		return err
 	}
 	// Unlike a Kafka client, a queue that is created on purpose starts with the records that are there.
-	from, err := s.parseStart(cmp.Or(body.From, d.Value(meta.KeyOffsetReset), "earliest"))
+	from, err := h.parseStart(cmp.Or(body.From, d.Value(meta.KeyOffsetReset), "earliest"))
 	if err != nil {
 		return err
 	}
 	status, createsTopic := fasthttp.StatusOK, body.DeadLetters != nil
 	if !d.Before.IsQueue {
-		choseTopic, err := s.config.Queues.AddDefaults(s.callerOf(r), d)
+		choseTopic, err := h.queues.AddDefaults(h.guard.callerOf(r), d)
 		if err != nil {
 			return err
 		}
 		status, createsTopic = fasthttp.StatusCreated, createsTopic || choseTopic
 	} else if d.NeedsAlterConfigs() {
-		if err := s.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
+		if err := h.guard.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
 			return err
 		}
-	} else if !s.allows(r, access.AlterConfigs, groupOf(r)) {
+	} else if !h.guard.allows(r, access.AlterConfigs, groupOf(r)) {
 		clear(d.Configs) // The queue is already what the worker asks for.
 	}
-	if err := s.configureQueue(r, d, body.Topics, createsTopic); isMissingDeadLetterTopic(err) {
+	if err := h.configure(r, d, body.Topics, createsTopic); isMissingDeadLetterTopic(err) {
 		return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
 	} else if err != nil {
 		return changeProblem(err)
 	}
-	err = s.config.Queues.Subscribe(r.Context, s.callerOf(r), d.Name, d.Topics, from)
+	err = h.queues.Subscribe(r.Context, h.guard.callerOf(r), d.Name, d.Topics, from)
 	if err == nil {
-		err = s.config.Queues.Adopt(r.Context, s.callerOf(r), d)
+		err = h.queues.Adopt(r.Context, h.guard.callerOf(r), d)
 	}
 	if slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool {
-		return d.Before.Subscription(t.ID) == nil || !d.Before.Restricts(t.ID) && s.config.Broker.View().Group(d.Name).Restricts(t.ID)
+		return d.Before.Subscription(t.ID) == nil || !d.Before.Restricts(t.ID) && h.broker.View().Group(d.Name).Restricts(t.ID)
 	}) {
-		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
+		h.audit.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
 	}
 	if err != nil {
 		return changeProblem(err)
 	}
-	ignored := s.ignoredConfigs(r, meta.ResourceGroup, groupOf(r))
+	ignored := h.changes.ignoredConfigs(r, meta.ResourceGroup, groupOf(r))
 	delete(ignored, meta.KeyBackoff) // queueWarnings says the same, and names the topic.
 	if d.Configs[meta.KeyDeadLetterCopy] == nil {
 		// The config remains when dead letters are turned off, and usually the node has set it, not the user.
 		delete(ignored, meta.KeyDeadLetterCopy)
 	}
-	return respondWithWarnings(r, status, d.Name, ignored, s.queueWarnings(r, d)...)
+	return respondWithWarnings(r, status, d.Name, ignored, h.queueWarnings(r, d)...)
 }
 
 // parseDeclaration checks what the client has asked for, before any defaults are added.
-func (s *Server) parseDeclaration(r *httpserver.Request, body *queueChange) (*queue.Declaration, error) {
+func (h *queueHandler) parseDeclaration(r *httpserver.Request, body *queueChange) (*queue.Declaration, error) {
 	name := r.Variable("group")
-	isQueue := s.config.Broker.View().Group(name).IsQueue
+	isQueue := h.broker.View().Group(name).IsQueue
 	if len(body.Topics) == 0 && (!isQueue || body.From != "") {
 		return nil, badRequest("a new queue and from need topics; send JSON such as %s", queueExample)
 	}
-	topics, err := s.readableTopics(r, body.Topics...)
-	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
+	topics, err := h.readableTopics(r, body.Topics...)
+	if err = cmp.Or(err, h.broker.CheckQuorum()); err != nil {
 		return nil, err
 	}
-	if err = s.config.Queues.CheckName(r.Context, name); err == nil && (!isQueue || body.DeadLetters != nil) {
+	if err = h.queues.CheckName(r.Context, name); err == nil && (!isQueue || body.DeadLetters != nil) {
 		// A node that is behind would replace configs that it does not know yet with defaults.
-		err = s.config.Broker.ConfirmMetadata(r.Context)
+		err = h.broker.ConfirmMetadata(r.Context)
 	}
 	if err != nil {
 		return nil, definite(err)
 	}
-	d := &queue.Declaration{Name: name, Before: s.config.Broker.View().Group(name), Topics: topics, Configs: configValues(body.Configs)}
-	d.NoteCopiesOfEvents(s.config.Broker.View())
+	d := &queue.Declaration{Name: name, Before: h.broker.View().Group(name), Topics: topics, Configs: configValues(body.Configs)}
+	d.NoteCopiesOfEvents(h.broker.View())
 	if body.DeadLetters != nil {
 		target := strings.TrimSpace(*body.DeadLetters)
 		if target == "" {
@@ -114,8 +114,8 @@ func (s *Server) parseDeclaration(r *httpserver.Request, body *queueChange) (*qu
 	return d, nil
 }
 
-// configureQueue stores the configs of a declaration. With createsTopic, it creates a missing dead-letter topic.
-func (s *Server) configureQueue(r *httpserver.Request, d *queue.Declaration, topics []string, createsTopic bool) error {
+// configure stores the configs of a declaration. With createsTopic, it creates a missing dead-letter topic.
+func (h *queueHandler) configure(r *httpserver.Request, d *queue.Declaration, topics []string, createsTopic bool) error {
 	if len(d.Configs) == 0 {
 		return nil
 	}
@@ -123,23 +123,23 @@ func (s *Server) configureQueue(r *httpserver.Request, d *queue.Declaration, top
 	if slices.Contains(topics, target) {
 		return badRequest("the queue consumes topic %s; choose another one for its dead letters", target)
 	}
-	sponsor, err := s.config.Queues.CheckConfigs(s.callerOf(r), d.Name, d.Configs, topics...)
+	sponsor, err := h.queues.CheckConfigs(h.guard.callerOf(r), d.Name, d.Configs, topics...)
 	if err != nil {
 		return err
 	}
-	if createsTopic && s.config.Broker.View().TopicByName(target) == nil {
+	if createsTopic && h.broker.View().TopicByName(target) == nil {
 		// A mistake in the configs must not leave a topic behind.
-		if err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, true); err != nil && !isMissingDeadLetterTopic(err) {
+		if err := h.changes.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, true); err != nil && !isMissingDeadLetterTopic(err) {
 			return err
 		}
-		if err := s.addTopic(r, meta.NewDeadLetterTopic(target)); err != nil && !errors.Is(err, meta.ErrTopicExists) {
+		if err := h.changes.addTopic(r, meta.NewDeadLetterTopic(target)); err != nil && !errors.Is(err, meta.ErrTopicExists) {
 			return fmt.Errorf("create dead-letter topic %s: %w", target, err)
 		}
 	}
-	err = s.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, false)
+	err = h.changes.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, false)
 	if err == nil && target != "" && d.Configs[meta.KeyDeadLetterTopic] != nil {
 		// The metadata checks the topic only when its name changes, but it may have been deleted since.
-		err = s.config.Broker.View().CheckDeadLetterTopic(target)
+		err = h.broker.View().CheckDeadLetterTopic(target)
 	}
 	return err
 }
@@ -148,11 +148,11 @@ func isMissingDeadLetterTopic(err error) bool {
 	return err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic)
 }
 
-func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) (warnings []string) {
-	view := s.config.Broker.View()
+func (h *queueHandler) queueWarnings(r *httpserver.Request, d *queue.Declaration) (warnings []string) {
+	view := h.broker.View()
 	g := view.Group(d.Name)
 	for _, topic := range view.TopicsOf(g) {
-		if !s.allows(r, access.Read, topicNamed(topic.Name)) {
+		if !h.guard.allows(r, access.Read, topicNamed(topic.Name)) {
 			continue
 		}
 		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.Warnings(g, topic))

@@ -6,6 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
@@ -31,23 +32,40 @@ func quotaOf(r *httpserver.Request) *quotaUse {
 	return u
 }
 
+// A throttler holds clients to their quotas, and counts the node's traffic.
+type throttler struct {
+	quotas       func() *access.Quotas // see Config.Quotas
+	meters       *access.Meters
+	guard        *guard
+	maxBodyBytes int
+	counted      *metrics.Gateway
+	throttled    *metrics.Counter
+}
+
+func newThrottler(config *Config, g *guard, counted *metrics.Gateway) *throttler {
+	return &throttler{
+		quotas: config.Quotas, meters: config.Meters, guard: g, maxBodyBytes: config.MaxBodyBytes, counted: counted,
+		throttled: config.Metrics.Counter("stela_http_throttled_requests_total", "HTTP requests rejected because their client had exceeded a quota."),
+	}
+}
+
 // throttle returns a handler that refuses clients above their quota, for bytes of the given type or for time.
 // With the type RequestPercentage, only time counts.
-func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
-	next = s.countBytes(t, next)
+func (th *throttler) throttle(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
+	next = th.countBytes(t, next)
 	return func(r *httpserver.Request) error {
-		quotas := s.config.Quotas()
+		quotas := th.quotas()
 		if quotas == nil {
 			return next(r)
 		}
-		user := s.quotaUser(r)
+		user := th.guard.userOf(r)
 		const clientID = "" // HTTP has none
 		u := &quotaUse{
-			meters: s.config.Meters,
+			meters: th.meters,
 			bytes:  quotas.ForClient(t, user, clientID), busy: quotas.ForClient(access.RequestPercentage, user, clientID),
 		}
 		// Without this, any number of simultaneous appends would be within the quota.
-		if size := r.HTTP.Request.Header.ContentLength(); t == access.ProducerByteRate && size > 0 && size <= s.config.MaxBodyBytes {
+		if size := r.HTTP.Request.Header.ContentLength(); t == access.ProducerByteRate && size > 0 && size <= th.maxBodyBytes {
 			u.reserved = size
 		}
 		limit, wait := &u.busy, u.meters.Add(&u.busy, 0)
@@ -55,7 +73,7 @@ func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserve
 			limit, wait = &u.bytes, u.meters.Admit(&u.bytes, r.RemoteHost(), float64(u.reserved))
 		}
 		if wait > 0 {
-			return s.quotaExceeded(user, limit, wait)
+			return th.exceeded(user, limit, wait)
 		}
 		r.HTTP.SetUserValue(quotaKey{}, u)
 		u.started = time.Now()
@@ -70,15 +88,8 @@ func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserve
 	}
 }
 
-func (s *Server) quotaUser(r *httpserver.Request) string {
-	if s.config.Access == nil {
-		return access.Anonymous.Name()
-	}
-	return clientOf(r).Principal.Name()
-}
-
-func (s *Server) quotaExceeded(user string, limit *access.Limit, wait time.Duration) *problem {
-	s.throttled.Add(1)
+func (th *throttler) exceeded(user string, limit *access.Limit, wait time.Duration) *problem {
+	th.throttled.Add(1)
 	p := newProblem(fasthttp.StatusTooManyRequests, "quota-exceeded", "the client has exceeded its quota",
 		"%s of user %s is %g", limit.Type, truncate(user), limit.Value)
 	p.RetryAfter = int((wait + time.Second - 1) / time.Second)
@@ -87,27 +98,27 @@ func (s *Server) quotaExceeded(user string, limit *access.Limit, wait time.Durat
 
 // countMutations counts the partitions that a request creates or deletes, or rejects it because the
 // client has exceeded that quota.
-func (s *Server) countMutations(r *httpserver.Request, partitions int) error {
-	quotas := s.config.Quotas()
+func (th *throttler) countMutations(r *httpserver.Request, partitions int) error {
+	quotas := th.quotas()
 	if quotas == nil || partitions <= 0 {
 		return nil
 	}
-	user := s.quotaUser(r)
+	user := th.guard.userOf(r)
 	limit := quotas.ForClient(access.ControllerMutationRate, user, "")
-	if wait := s.config.Meters.Reserve(&limit, float64(partitions)); wait > 0 {
-		return s.quotaExceeded(user, &limit, wait)
+	if wait := th.meters.Reserve(&limit, float64(partitions)); wait > 0 {
+		return th.exceeded(user, &limit, wait)
 	}
 	return nil
 }
 
 // countBytes returns a handler that adds what it has received or sent to the node's traffic.
-func (s *Server) countBytes(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
+func (th *throttler) countBytes(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
 	return func(r *httpserver.Request) error {
 		err := next(r)
 		if t == access.ProducerByteRate {
-			s.counted.ReceivedBytes.Add(int64(max(0, r.HTTP.Request.Header.ContentLength())))
+			th.counted.ReceivedBytes.Add(int64(max(0, r.HTTP.Request.Header.ContentLength())))
 		} else if t == access.ConsumerByteRate {
-			s.counted.SentBytes.Add(int64(max(0, r.HTTP.Response.Header.ContentLength())))
+			th.counted.SentBytes.Add(int64(max(0, r.HTTP.Response.Header.ContentLength())))
 		}
 		return err
 	}
@@ -139,4 +150,22 @@ func (u *quotaUse) readable(most int) int {
 		return most
 	}
 	return u.bytes.AtOnce(most)
+}
+
+// A reset needs only a consumer's permissions, and must not push other changes out of the audit
+// log. A user may therefore carry out one per second, and it counts again for each movesPerReset.
+const movesPerReset = 25
+
+func (th *throttler) admitReset(r *httpserver.Request, moves int) error {
+	if th.guard.allows(r, access.Alter, access.TheCluster) {
+		return nil
+	}
+	limit := access.Limit{Type: access.ControllerMutationRate, Value: 1, User: th.guard.userOf(r), ClientID: r.Route()}
+	wait := th.meters.Reserve(&limit, float64(1+moves/movesPerReset))
+	if wait == 0 {
+		return nil
+	}
+	p := th.exceeded(limit.User, &limit, wait)
+	p.Detail = "too many resets; consumers commit their offsets over Kafka's protocol"
+	return p
 }

@@ -33,7 +33,7 @@ func anonymousQuotas(t *testing.T, limits map[access.QuotaType]float64) *access.
 func TestQuotas(t *testing.T) {
 	d := readContract(t)
 	var quotas *access.Quotas
-	withGateway(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testGateway) {
+	withServer(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testServer) {
 		appends, reads := 0, 0
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			appends++
@@ -70,7 +70,7 @@ func TestQuotas(t *testing.T) {
 		if appends != 1 || reads != 1 {
 			t.Errorf("%d appends and %d reads reached the broker", appends, reads)
 		}
-		if n := g.server.throttled.Value(); n != 3 {
+		if n := g.parts.quotas.throttled.Value(); n != 3 {
 			t.Errorf("%d requests were counted as refused", n)
 		}
 		if got := g.request("GET", "/health/live", ""); got.status != 200 {
@@ -121,7 +121,7 @@ func TestQuotas(t *testing.T) {
 func TestQuotaSharedWithBusyClients(t *testing.T) {
 	const rate = 10_000
 	quotas := anonymousQuotas(t, map[access.QuotaType]float64{access.ProducerByteRate: rate, access.ConsumerByteRate: rate})
-	withGateway(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testGateway) {
+	withServer(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testServer) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{}, nil
 		}

@@ -24,27 +24,3 @@ func appendRecord(b []byte, r *browse.Record) []byte {
 	}
 	return appendDecoded(appendDecoded(b, "keyDecoded", r.KeyDecoded), "valueDecoded", r.ValueDecoded)
 }
-
-// recordLines returns a download, in which the markers of truncations say what an upload has to repeat.
-func (s *Server) recordLines(topic string, records []browse.Record) (b []byte, _ error) {
-	for i := range records {
-		r, line := &records[i], lineOf(&records[i].Event)
-		if _, ok := line.Marker(); ok && !r.Clipped {
-			p, err := s.config.Broker.Partition(topic, r.Partition)
-			if err != nil {
-				return nil, err
-			}
-			if p.Topic().Options.EventStore {
-				version, start, err := p.PlaceInStream(r.Key, r.Offset)
-				if err != nil {
-					return nil, err
-				}
-				line.SetEffect(version, start.Start, start.Erased)
-				b = append(line.Append(b), '\n')
-				continue
-			}
-		}
-		b = append(appendRecord(b, r), '\n')
-	}
-	return b, nil
-}

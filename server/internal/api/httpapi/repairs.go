@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 	"github.com/stela-db/stela/server/tier"
 )
@@ -21,9 +21,15 @@ const repairTimeout = 2 * blob.RetryFor
 // A repair changes objects in the tier or the backup. It can be repeated, and then does what is left.
 type repair func(ctx context.Context, name string, flags map[string]bool) (result any, err error)
 
-// serveRepair returns the handler of a repair, which takes one variable of the path unless that is "", and
+// repairs serves the repairs of the tier and of the continuous backup.
+type repairs struct {
+	broker *broker.Broker
+	audit  *auditor
+}
+
+// serve returns the handler of a repair, which takes one variable of the path unless that is "", and
 // some flags. It does not wait until the node is ready, because a full disk may be waiting for the repair.
-func (s *Server) serveRepair(run repair, variable string, flagNames ...string) httpserver.Handler {
+func (s *repairs) serve(run repair, variable string, flagNames ...string) httpserver.Handler {
 	return func(r *httpserver.Request) error {
 		query, err := parseQuery(r.HTTP.URI().QueryString(), flagNames...)
 		if err != nil {
@@ -40,14 +46,14 @@ func (s *Server) serveRepair(run repair, variable string, flagNames ...string) h
 			name = r.Variable(variable)
 			details[variable] = fmt.Sprintf("%.200s", name)
 		}
-		if err := s.config.Broker.CheckQuorum(); err != nil {
+		if err := s.broker.CheckQuorum(); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(r.Unlimited(), repairTimeout)
 		defer cancel()
 		result, err := run(ctx, name, flags)
 		err = repairProblem(ctx, err)
-		if s.recordChange(r, access.Alter, access.TheCluster, details, err); err != nil {
+		if s.audit.recordChange(r, access.Alter, access.TheCluster, details, err); err != nil {
 			return err
 		}
 		return respondValue(r, result)
@@ -64,27 +70,4 @@ func repairProblem(ctx context.Context, err error) error {
 		return newProblem(fasthttp.StatusConflict, "change-refused", "the repair is not possible", "%v", rejection)
 	}
 	return afterEffect(newProblem(fasthttp.StatusGatewayTimeout, "storage", "the repair is unfinished", "%v; remove that cause, and try again", err))
-}
-
-func (s *Server) adoptTier(ctx context.Context, _ string, flags map[string]bool) (any, error) {
-	return s.config.Broker.Tier().Adopt(ctx, flags["acceptLoss"])
-}
-
-func (s *Server) discardSlice(ctx context.Context, key string, _ map[string]bool) (any, error) {
-	return map[string]string{"discarded": key}, s.config.Broker.Tier().Discard(ctx, key)
-}
-
-func (s *Server) adoptBackup(ctx context.Context, _ string, _ map[string]bool) (any, error) {
-	if s.config.Archiver == nil {
-		return nil, tier.Reject("this node has no --backup; ask a node that has it")
-	}
-	adopted, err := s.config.Archiver.Adopt(ctx)
-	return map[string]bool{"adopted": adopted}, err
-}
-
-func (s *Server) forgetChain(ctx context.Context, chain string, flags map[string]bool) (any, error) {
-	if s.config.Archiver == nil {
-		return nil, tier.Reject("this node has no --backup; name the chain together with its location")
-	}
-	return s.config.Archiver.Forget(ctx, backup.Forgetting{Chain: chain, Delete: flags["delete"], WithErased: flags["withErased"]})
 }

@@ -9,7 +9,7 @@ import (
 func TestManyStalledSubscribers(t *testing.T) {
 	for _, stalled := range []int{3, 12} {
 		t.Run(fmt.Sprint(stalled), func(t *testing.T) {
-			withGateway(t, Config{MaxBytesInFlight: 1 << 20}, func(g *testGateway) {
+			withServer(t, Config{MaxBytesInFlight: 1 << 20}, func(g *testServer) {
 				g.serveEvents(8, 400<<10)
 				for range stalled {
 					defer g.subscribe().Close()

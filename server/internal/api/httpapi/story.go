@@ -11,15 +11,29 @@ import (
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/subscription"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
+
+// A storyHandler finds the records that concern one key or correlation id.
+type storyHandler struct {
+	broker  *broker.Broker
+	guard   *guard
+	history *histories
+	scans   *scans
+	cursors *cursorStore
+}
+
+func (h *storyHandler) addRoutes(routes *router) {
+	routes.addThrottled("GET", "/v1/story", "story", permission{readsTopics: true}, access.ConsumerByteRate, h.read)
+}
 
 // storyCursorKind starts the cursors of stories.
 const storyCursorKind = "y."
 
-// story returns a page of the records that concern one key or correlation id, from all topics that
+// read returns a page of the records that concern one key or correlation id, from all topics that
 // the client may read.
-func (s *Server) story(r *httpserver.Request) error {
+func (h *storyHandler) read(r *httpserver.Request) error {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "id", "after", "follow", "limit", "clip")
 	if err != nil {
 		return badRequest("%v", err)
@@ -35,24 +49,24 @@ func (s *Server) story(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	from, err := s.parseStoryCursor(query["after"])
+	from, err := h.parseCursor(query["after"])
 	if err != nil {
 		return cursorProblem(err)
 	}
 	if query["after"] != "" && follows != (from.Tail != nil) {
 		return badRequest("pass follow with every page of a story, or with none")
 	}
-	return s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+	return h.scans.respondDecoded(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
 		revisions := map[string]string{}
 		story := browse.Story{ID: query["id"], Open: func(name string) (browse.Topic, error) {
-			topic, err := s.config.Broker.AppliedRecords(name)
+			topic, err := h.broker.AppliedRecords(name)
 			if err == nil && revisions[name] == "" {
-				revisions[name], err = s.revisionOf(name)
+				revisions[name], err = h.history.revisionOf(name)
 			}
 			return topic, err
 		}}
-		for topic := range s.config.Broker.View().Topics() {
-			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
+		for topic := range h.broker.View().Topics() {
+			if !meta.IsInternal(topic.Name) && h.guard.allows(r, access.Read, topicNamed(topic.Name)) {
 				story.Topics = append(story.Topics, browse.StoryTopic{
 					Name: topic.Name, ID: base64.RawURLEncoding.EncodeToString(topic.ID[:]),
 					Partitions: len(topic.Partitions), EventStore: topic.Options.EventStore,
@@ -69,12 +83,12 @@ func (s *Server) story(r *httpserver.Request) error {
 		if err != nil {
 			return scanResult{}, err
 		}
-		body, err := s.encodeStory(&page, len(story.Topics), revisions)
+		body, err := h.encode(&page, len(story.Topics), revisions)
 		return scanResult{body: body, scanned: page.ScannedBytes}, err
 	})
 }
 
-func (s *Server) encodeStory(page *browse.StoryPage, topics int, revisions map[string]string) ([]byte, error) {
+func (h *storyHandler) encode(page *browse.StoryPage, topics int, revisions map[string]string) ([]byte, error) {
 	b := []byte(`{"records":[`)
 	for i := range page.Records {
 		if i > 0 {
@@ -94,16 +108,16 @@ func (s *Server) encodeStory(page *browse.StoryPage, topics int, revisions map[s
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errInternal, err)
 		}
-		b = appendMember(b, "next", s.scans.cursors.shorten(storyCursorKind+s.mark(base64.RawURLEncoding.EncodeToString(position))))
+		b = appendMember(b, "next", h.cursors.shorten(storyCursorKind+h.history.mark(base64.RawURLEncoding.EncodeToString(position))))
 	}
 	return append(b, '}', '\n'), nil
 }
 
-func (s *Server) parseStoryCursor(cursor string) (from browse.StoryPosition, err error) {
+func (h *storyHandler) parseCursor(cursor string) (from browse.StoryPosition, err error) {
 	if cursor == "" {
 		return from, nil
 	}
-	if cursor, err = s.scans.cursors.expand(cursor, storyCursorKind); err != nil {
+	if cursor, err = h.cursors.expand(cursor, storyCursorKind); err != nil {
 		return from, err
 	}
 	cursor, id := history.Cut(cursor)
@@ -111,7 +125,7 @@ func (s *Server) parseStoryCursor(cursor string) (from browse.StoryPosition, err
 	if err != nil || json.Unmarshal(position, &from) != nil || !from.Valid() {
 		return from, fmt.Errorf("%w: pass the member next of the previous page", subscription.ErrInvalidCursor)
 	}
-	if id != s.lineage().Present() { // It also stands for the topics that the story has finished.
+	if id != h.history.lineage().Present() { // It also stands for the topics that the story has finished.
 		return from, fmt.Errorf("%w: start again without the cursor", history.ErrLost)
 	}
 	return from, nil

@@ -22,7 +22,7 @@ func header(key, value string) record.Header {
 }
 
 func TestAppendReachesTheBroker(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var got *eventstore.AppendRequest
 		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
@@ -66,7 +66,7 @@ func TestAppendReachesTheBroker(t *testing.T) {
 }
 
 func TestAppendConditions(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var got broker.Expected
 		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request.Expected
@@ -109,7 +109,7 @@ func TestAppendConditions(t *testing.T) {
 // The events in the response to a conflict need memory for responses. Without it, the response has only the
 // version.
 func TestConflictsWithinTheBudget(t *testing.T) {
-	withGateway(t, Config{MaxResponseBytes: 1 << 20, MaxBytesInFlight: 3 << 20}, func(g *testGateway) {
+	withServer(t, Config{MaxResponseBytes: 1 << 20, MaxBytesInFlight: 3 << 20}, func(g *testServer) {
 		unseen := []broker.StreamEvent{{Version: 4, Value: []byte(`"` + strings.Repeat("x", 1<<20) + `"`)}}
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{}, &broker.ConflictError{Expected: 3, Actual: 4, Unseen: unseen}
@@ -135,14 +135,14 @@ func TestConflictsWithinTheBudget(t *testing.T) {
 			t.Errorf("with room again: %d %.300s", got.status, got.body)
 		}
 		synctest.Wait()
-		if free := g.server.responseMemory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
+		if free := g.parts.memory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
 			t.Errorf("%d bytes are free", free)
 		}
 	})
 }
 
 func TestAppendConflict(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			unseen := []broker.StreamEvent{{
 				Version: 4, Partition: 1, Offset: 10, Timestamp: 1000, Value: []byte(`{"a":1}`),
@@ -182,7 +182,7 @@ func TestAppendConflict(t *testing.T) {
 }
 
 func TestAppendRefusals(t *testing.T) {
-	withGateway(t, Config{MaxBodyBytes: 1 << 20}, func(g *testGateway) {
+	withServer(t, Config{MaxBodyBytes: 1 << 20}, func(g *testServer) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			t.Error("it reached the broker")
 			return eventstore.AppendResult{}, errors.New("unexpected")
@@ -259,7 +259,7 @@ func attributes(n int) string {
 }
 
 func TestAppendInChunks(t *testing.T) {
-	withGateway(t, Config{MaxBodyBytes: 4096}, func(g *testGateway) {
+	withServer(t, Config{MaxBodyBytes: 4096}, func(g *testServer) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{}, nil
 		}
@@ -274,7 +274,7 @@ func TestAppendInChunks(t *testing.T) {
 		if got := g.exchange(strings.Replace(head, "Transfer-Encoding: chunked", fmt.Sprintf("Expect: 100-continue\r\nContent-Length: %d", len(oneEvent)), 1) + oneEvent); !strings.Contains(got, "HTTP/1.1 201") {
 			t.Errorf("expect: %.300s", got)
 		}
-		if free := g.server.responseMemory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
+		if free := g.parts.memory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
 			t.Errorf("%d bytes of memory are free of %d", free, g.server.config.MaxBytesInFlight)
 		}
 	})
@@ -282,7 +282,7 @@ func TestAppendInChunks(t *testing.T) {
 
 // An append that has timed out may still be committed, so its outcome is unknown.
 func TestAppendOutOfTime(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.append = func(ctx context.Context, _ *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			<-ctx.Done()
 			return eventstore.AppendResult{}, ctx.Err()

@@ -12,7 +12,7 @@ import (
 
 func TestReadByType(t *testing.T) {
 	types := map[int64]string{3: "a", 4: "b", 5: "a", 24_000: "a"}
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			slice, err := fakeStream(25_000, 100, 1)(ctx, r)
 			for i := range slice.Events {

@@ -18,20 +18,20 @@ import (
 // listCursorKind starts the cursors of stream lists, which tells them from other cursors.
 const listCursorKind = "s."
 
-// listStreams returns a page of the keys and versions of a topic's streams.
-func (s *Server) listStreams(r *httpserver.Request) error {
+// list returns a page of the keys and versions of a topic's streams.
+func (h *streamHandler) list(r *httpserver.Request) error {
 	request, err := parseList(r)
 	if err != nil {
 		return err
 	}
 	use := quotaOf(r)
 	resume := use.pause()
-	page, err := s.broker.list(r.Context, request)
+	page, err := h.store.list(r.Context, request)
 	if errors.Is(err, eventstore.ErrOtherTopic) {
 		return invalidListCursor(err.Error())
 	}
 	if err != nil {
-		return s.readProblem(&eventstore.ReadRequest{MinVersion: -1}, err)
+		return definite(err)
 	}
 	resume()
 	body := []byte(`{"streams":[`)
@@ -52,9 +52,9 @@ func (s *Server) listStreams(r *httpserver.Request) error {
 		body = appendMember(body, "next", cursor)
 	}
 	body = append(body, '}', '\n')
-	held := int64(min(len(body), s.config.MaxResponseBytes))
-	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
-		return outOfMemory("no memory for a response")
+	held := int64(min(len(body), h.memory.perResponse))
+	if err := h.memory.reserve(r, held); err != nil {
+		return err
 	}
 	if cursor != "" {
 		query := url.Values{"after": {cursor}, "limit": {strconv.Itoa(request.Limit)}}
@@ -67,7 +67,7 @@ func (s *Server) listStreams(r *httpserver.Request) error {
 		use.add(len(body))
 	}
 	r.HTTP.Response.Header.SetContentType(contentJSON)
-	httpserver.SetBody(&r.HTTP.Response, body, func() { s.responseMemory.Release(held) })
+	h.memory.send(r, body, held)
 	return nil
 }
 

@@ -29,9 +29,9 @@ const (
 )
 
 // read returns events of one stream.
-func (s *Server) read(r *httpserver.Request) error {
+func (h *streamHandler) read(r *httpserver.Request) error {
 	if wantsEventStream(r) {
-		return s.subscribeToStream(r)
+		return h.subscribe(r)
 	}
 	query, err := parseFilterQuery(r, "from", "direction", "limit", "until", "minVersion", "type")
 	if err != nil {
@@ -45,16 +45,16 @@ func (s *Server) read(r *httpserver.Request) error {
 	if !request.Backward {
 		known--
 	}
-	if err := s.checkVersion(r, s.historyOf(r), r.Variable("stream"), max(known, request.MinVersion)); err != nil {
+	if err := h.history.checkVersion(r, h.history.of(r), r.Variable("stream"), max(known, request.MinVersion)); err != nil {
 		return err
 	}
 	resume := quotaOf(r).pause()
-	if err := s.awaitVersion(r, request); err != nil {
+	if err := h.awaitVersion(r, request); err != nil {
 		return err
 	}
 	resume()
-	err = s.respondWithEvents(r, func(ctx context.Context, patient bool) ([]byte, error) {
-		return s.readPages(ctx, r, request, query["type"], patient)
+	err = h.coldReads.respond(r, func(ctx context.Context, patient bool) ([]byte, error) {
+		return h.readPages(ctx, r, request, query["type"], patient)
 	})
 	if errors.Is(err, errNotModified) {
 		r.HTTP.Response.SetStatusCode(fasthttp.StatusNotModified)
@@ -101,14 +101,14 @@ func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest
 
 // awaitVersion waits until the stream has the requested minimum version. It requests no events and holds no
 // memory, so that any number of waiting readers do not block other requests.
-func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadRequest) error {
+func (h *streamHandler) awaitVersion(r *httpserver.Request, request *eventstore.ReadRequest) error {
 	if request.MinVersion < 0 {
 		return nil
 	}
 	wait := *request
 	wait.From, wait.Limit, wait.Backward = math.MaxInt64, 1, false
-	if _, err := s.broker.read(r.Context, &wait); err != nil {
-		return s.readProblem(request, err)
+	if _, err := h.store.read(r.Context, &wait); err != nil {
+		return h.readProblem(request, err)
 	}
 	request.MinVersion = -1
 	return nil
@@ -116,10 +116,10 @@ func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadReq
 
 // readPages reads pages of events until it has the requested number, the stream ends, or the response is
 // full. With types, it returns only events of these types.
-func (s *Server) readPages(ctx context.Context, r *httpserver.Request, request *eventstore.ReadRequest, types []string, patient bool) ([]byte, error) {
+func (h *streamHandler) readPages(ctx context.Context, r *httpserver.Request, request *eventstore.ReadRequest, types []string, patient bool) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
-	topic, most := s.broker.topicID(request.Topic), quotaOf(r).readable(s.config.MaxResponseBytes)
+	topic, most := h.store.topicID(request.Topic), h.coldReads.pageBytes(r)
 	versionOnly := next < 0 && !request.Backward // forward from the end there are no events yet
 	if versionOnly {
 		limit, next = 0, math.MaxInt64
@@ -131,26 +131,26 @@ func (s *Server) readPages(ctx context.Context, r *httpserver.Request, request *
 		// One event beyond the limit shows whether any remain, which the version does not with until.
 		// The more a filter has skipped, the larger the pages get.
 		page.From, page.Limit = next, min(limit-count+1+skipped, readPageSize)
-		got, err := s.broker.read(ctx, &page)
+		got, err := h.store.read(ctx, &page)
 		if !first && endsPage(err, count == limit, patient) {
 			setNextLink(r, request, types, next, limit-count)
 			break
 		}
 		if err != nil {
-			return nil, s.readProblem(request, err)
+			return nil, h.readProblem(request, err)
 		}
 		if got.Start > 0 {
 			r.HTTP.Response.Header.Set(streamStartHeader, strconv.FormatInt(got.Start, 10))
 			// A later page counts too, since a concurrent truncation would leave a gap in the response.
 			if wanted := !first || r.HTTP.QueryArgs().Has("from"); wanted && !versionOnly && next >= 0 && next < got.Start {
-				s.setVersion(&r.HTTP.Response, topic, got.LastVersion)
+				h.setVersion(&r.HTTP.Response, topic, got.LastVersion)
 				return nil, truncatedProblem(next, got.Start)
 			}
 		}
 		if first {
 			lastVersion = got.LastVersion
-			if err := s.checkConditions(r, topic, lastVersion); err != nil {
-				s.setVersion(&r.HTTP.Response, topic, lastVersion)
+			if err := h.checkConditions(r, topic, lastVersion); err != nil {
+				h.setVersion(&r.HTTP.Response, topic, lastVersion)
 				return nil, err
 			}
 		}
@@ -161,7 +161,7 @@ func (s *Server) readPages(ctx context.Context, r *httpserver.Request, request *
 			e := &got.Events[i]
 			if count == limit || count > 0 && len(body) >= most || skipped == maxSkippedEvents || skippedBytes >= maxSkippedBytes {
 				setNextLink(r, request, types, e.Version, limit-count)
-				return s.finishRead(r, body, topic, lastVersion)
+				return h.finishRead(r, body, topic, lastVersion)
 			}
 			next = step(e.Version, request.Backward)
 			if !selected.Matches(e.Headers, e.Value) {
@@ -179,7 +179,7 @@ func (s *Server) readPages(ctx context.Context, r *httpserver.Request, request *
 			break
 		}
 	}
-	return s.finishRead(r, body, topic, lastVersion)
+	return h.finishRead(r, body, topic, lastVersion)
 }
 
 // endsPage reports whether a read that has advanced responds with a link instead of an error.
@@ -194,17 +194,12 @@ func step(version int64, backward bool) int64 {
 	return version + 1
 }
 
-func (s *Server) finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
-	s.setVersion(&r.HTTP.Response, topic, lastVersion)
+func (h *streamHandler) finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
+	h.setVersion(&r.HTTP.Response, topic, lastVersion)
 	if lastVersion < 0 {
 		return nil, noStream(r)
 	}
 	return append(body, ']', '\n'), nil
-}
-
-func noStream(r *httpserver.Request) *problem {
-	return newProblem(fasthttp.StatusNotFound, "no-stream", "no such stream",
-		"topic %s has no event with the key %q", r.Variable("topic"), truncate(r.Variable("stream")))
 }
 
 // setNextLink sets the link to the events from a version on. remaining is how many events the response
@@ -227,25 +222,23 @@ func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, types [
 }
 
 // readProblem returns the error of a read. A wait for a version that ended too early has an error of its own.
-func (s *Server) readProblem(request *eventstore.ReadRequest, err error) error {
+func (h *streamHandler) readProblem(request *eventstore.ReadRequest, err error) error {
 	if endedEarly(err) && request.MinVersion >= 0 {
 		p := newProblem(fasthttp.StatusServiceUnavailable, "version-not-reached", "the stream does not have this version yet",
-			"version %d did not appear within %s", request.MinVersion, s.config.RequestTimeout)
+			"version %d did not appear within %s", request.MinVersion, h.timeout)
 		p.RetryAfter = 1
 		return p
 	}
 	return definite(err)
 }
 
-func endedEarly(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, apierr.ErrTimedOut)
-}
-
-// definite returns the error of a request that changes nothing. Its outcome cannot be unknown, so
-// the result does not wrap apierr.ErrTimedOut, which would give 504.
-func definite(err error) error {
-	if endedEarly(err) {
-		return fmt.Errorf("%w: %s", apierr.ErrLeaderNotAvailable, err.Error())
+// prefersRecords reports whether a read asks for the records of its events, and confirms that in the response.
+// Unlike a parameter, a preference (RFC 7240) is ignored by the nodes of earlier releases.
+func prefersRecords(r *httpserver.Request) bool {
+	r.HTTP.Response.Header.Add("Vary", "Prefer")
+	applied := prefers(r, "records")
+	if applied {
+		r.SetHeader("Preference-Applied", "records")
 	}
-	return err
+	return applied
 }

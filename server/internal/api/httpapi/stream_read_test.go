@@ -57,7 +57,7 @@ func versions(t *testing.T, body string) []int64 {
 }
 
 func TestRead(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		for _, test := range []struct {
 			query       string
 			stream      int64
@@ -105,7 +105,7 @@ func TestRead(t *testing.T) {
 // A response that would be too large ends early and links to the rest.
 func TestReadLargeStream(t *testing.T) {
 	for _, direction := range []string{"forward", "backward"} {
-		withGateway(t, Config{MaxResponseBytes: 10_000}, func(g *testGateway) {
+		withServer(t, Config{MaxResponseBytes: 10_000}, func(g *testServer) {
 			g.broker.read = fakeStream(100, 1000, 1000)
 			var all []int64
 			target, requests := streamPath+"?limit=90&direction="+direction, 0
@@ -141,7 +141,7 @@ func TestReadLargeStream(t *testing.T) {
 }
 
 func TestReadWaitsForVersion(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			if r.MinVersion != 7 {
 				t.Errorf("asked for version %d", r.MinVersion)
@@ -162,7 +162,7 @@ func TestReadWaitsForVersion(t *testing.T) {
 
 // 504 means that an append may have been committed, so reads never return it.
 func TestReadOutOfTime(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
 			return eventstore.Slice{}, fmt.Errorf("looking: %w", apierr.ErrTimedOut)
 		}
@@ -176,7 +176,7 @@ func TestReadOutOfTime(t *testing.T) {
 }
 
 func TestReadUntil(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		var got eventstore.ReadRequest
 		g.broker.read = func(_ context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			got = *r
@@ -191,7 +191,7 @@ func TestReadUntil(t *testing.T) {
 
 // Readers that wait for a version hold no memory that appends or other reads need, however many there are.
 func TestWaitingReadersReserveNoMemory(t *testing.T) {
-	withGateway(t, Config{MaxResponseBytes: 4 << 20, MaxBytesInFlight: 64 << 20}, func(g *testGateway) {
+	withServer(t, Config{MaxResponseBytes: 4 << 20, MaxBytesInFlight: 64 << 20}, func(g *testServer) {
 		reached := make(chan struct{})
 		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			if r.MinVersion < 0 {
@@ -212,7 +212,7 @@ func TestWaitingReadersReserveNoMemory(t *testing.T) {
 			go func() { responses <- g.request("GET", streamPath+"?minVersion=7&from=7", "") }()
 		}
 		synctest.Wait()
-		if free := g.server.responseMemory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
+		if free := g.parts.memory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
 			t.Errorf("%d bytes are left for responses", free)
 		}
 		start := time.Now()
@@ -233,7 +233,7 @@ func TestWaitingReadersReserveNoMemory(t *testing.T) {
 
 // Memory for responses that clients do not read is separate from the memory for requests.
 func TestSlowReadersDoNotStopAppends(t *testing.T) {
-	withGateway(t, Config{MaxResponseBytes: 3 << 20, MaxBytesInFlight: 4 << 20}, func(g *testGateway) {
+	withServer(t, Config{MaxResponseBytes: 3 << 20, MaxBytesInFlight: 4 << 20}, func(g *testServer) {
 		g.broker.read = fakeStream(1, 1, 3<<20)
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			return eventstore.AppendResult{}, nil

@@ -13,11 +13,22 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
+	"github.com/stela-db/stela/server/internal/security/access"
 )
+
+// A replayHandler replays streams for the services that fold them.
+type replayHandler struct {
+	broker    *broker.Broker
+	history   *histories
+	coldReads *coldReads
+}
+
+func (h *replayHandler) addRoutes(routes *router) {
+	routes.addThrottled("GET", topicPattern+"/replay", "stream_replay", onTopic(access.Read), access.ConsumerByteRate, h.replay)
+}
 
 // maxReplayedStreams bounds the streams of one request.
 const maxReplayedStreams = 256
@@ -28,32 +39,29 @@ type replayedStream struct {
 	from int64
 }
 
-// replayStreams returns the stored records of several streams as a Kafka consumer gets them, which includes
+// replay returns the stored records of several streams as a Kafka consumer gets them, which includes
 // truncated events. It reads this node's replica, so that one request serves all partitions.
-func (s *Server) replayStreams(r *httpserver.Request) error {
+func (h *replayHandler) replay(r *httpserver.Request) error {
 	wanted, current, err := parseReplay(string(r.HTTP.URI().QueryString()))
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	topic, err := s.broker.appliedTopic(r.Variable("topic"))
+	topic, err := h.broker.AppliedTopic(r.Variable("topic"))
 	if err != nil {
 		return err
 	}
-	if !s.config.Broker.View().Supports(meta.StreamReplays) {
-		return fmt.Errorf("some nodes run an older release or have not joined yet; upgrade or start them first: %w", apierr.ErrUnsupported)
-	}
 	for _, stream := range wanted {
-		if err := s.checkVersion(r, s.historyOf(r), string(stream.key), stream.from-1); err != nil {
+		if err := h.history.checkVersion(r, h.history.of(r), string(stream.key), stream.from-1); err != nil {
 			return err
 		}
 	}
 	if current {
-		if err := s.awaitLeaders(r, topic, wanted); err != nil {
+		if err := h.awaitLeaders(r, topic, wanted); err != nil {
 			return definite(cursorProblem(err))
 		}
 	}
-	err = s.respondWithEvents(r, func(ctx context.Context, _ bool) (body []byte, _ error) {
-		most := max(1, quotaOf(r).readable(s.config.MaxResponseBytes))
+	err = h.coldReads.respond(r, func(ctx context.Context, _ bool) (body []byte, _ error) {
+		most := max(1, h.coldReads.pageBytes(r))
 		for _, stream := range wanted {
 			page, err := subscription.ReplayStream(ctx, topic, stream.key, stream.from, most-len(body))
 			if len(wanted) > 1 && (errors.Is(err, apierr.ErrLoading) || errors.Is(err, apierr.ErrStorage)) {
@@ -96,9 +104,9 @@ func parseReplay(text string) (wanted []replayedStream, current bool, err error)
 }
 
 // awaitLeaders waits until this node has every acknowledged event of the streams.
-func (s *Server) awaitLeaders(r *httpserver.Request, topic subscription.Topic, wanted []replayedStream) error {
+func (h *replayHandler) awaitLeaders(r *httpserver.Request, topic subscription.Topic, wanted []replayedStream) error {
 	defer quotaOf(r).pause()()
-	b := s.config.Broker
+	b := h.broker
 	if err := b.CheckQuorum(); err != nil {
 		return err
 	}

@@ -68,13 +68,13 @@ func (fixedTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors
 
 func (fixedTopic) Await(ctx context.Context, _ []subscription.End) { <-ctx.Done() }
 
-func (g *testGateway) serveEvents(count, size int) {
+func (g *testServer) serveEvents(count, size int) {
 	topic := fixedTopic{count, []byte(`"` + strings.Repeat("x", size) + `"`)}
-	g.server.broker.appliedTopic = func(string) (subscription.Topic, error) { return topic, nil }
+	g.broker.appliedTopic = func(string) (subscription.Topic, error) { return topic, nil }
 }
 
 // subscribe requests a subscription and reads nothing. The caller closes the connection.
-func (g *testGateway) subscribe() net.Conn {
+func (g *testServer) subscribe() net.Conn {
 	g.t.Helper()
 	conn, err := g.dial(g.t.Context())
 	if err == nil {
@@ -88,7 +88,7 @@ func (g *testGateway) subscribe() net.Conn {
 }
 
 // receive reads a subscription until it has had all events, and returns how long that took.
-func (g *testGateway) receive(conn net.Conn, count int) time.Duration {
+func (g *testServer) receive(conn net.Conn, count int) time.Duration {
 	g.t.Helper()
 	start, lines := time.Now(), bufio.NewScanner(conn)
 	lines.Buffer(nil, 4<<20)
@@ -107,7 +107,7 @@ func (g *testGateway) receive(conn net.Conn, count int) time.Duration {
 }
 
 func TestSubscribersHaveTheirOwnConnections(t *testing.T) {
-	withGateway(t, Config{MaxConnections: 2, MaxSubscriptions: 3}, func(g *testGateway) {
+	withServer(t, Config{MaxConnections: 2, MaxSubscriptions: 3}, func(g *testServer) {
 		g.serveEvents(10_000, 1000)
 		defer g.subscribe().Close() // This one stalls.
 		g.serveEvents(0, 0)
@@ -126,14 +126,14 @@ func TestSubscribersHaveTheirOwnConnections(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		defer g.subscribe().Close()
-		if open, rejected := g.server.subscriptions.open.Value(), g.server.subscriptions.rejected.Value(); open != 3 || rejected != 2 {
+		if open, rejected := g.parts.subscriptions.open.Value(), g.parts.subscriptions.rejected.Value(); open != 3 || rejected != 2 {
 			t.Errorf("after a subscriber was disconnected: %d open, %d rejected", open, rejected)
 		}
 	})
 }
 
 func TestShutdownEndsSubscriptions(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.serveEvents(0, 0)
 		conn, start := g.subscribe(), time.Now()
 		defer conn.Close()
@@ -156,13 +156,13 @@ func TestStalledSubscribers(t *testing.T) {
 		"large events displace them": {events: 30, size: 400 << 10, within: 6 * stallTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withGateway(t, Config{MaxBytesInFlight: memory}, func(g *testGateway) {
+			withServer(t, Config{MaxBytesInFlight: memory}, func(g *testServer) {
 				for i := range 6 {
 					g.serveEvents(test.events, test.size+1+i) // Equal events would share their memory.
 					defer g.subscribe().Close()
 				}
 				g.serveEvents(test.events, test.size)
-				shared := &g.server.subscriptions
+				shared := g.parts.subscriptions
 				if free := shared.memory.Available(); free > memory/2 {
 					t.Errorf("the stalled subscribers left %d bytes free", free)
 				}
@@ -182,7 +182,7 @@ func TestStalledSubscribers(t *testing.T) {
 
 func TestSubscribersKeepToTheirQuota(t *testing.T) {
 	quotas := anonymousQuotas(t, map[access.QuotaType]float64{access.ConsumerByteRate: 10_000})
-	withGateway(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testGateway) {
+	withServer(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testServer) {
 		g.serveEvents(1000, 1000)
 		conn := g.subscribe()
 		defer conn.Close()
@@ -194,7 +194,7 @@ func TestSubscribersKeepToTheirQuota(t *testing.T) {
 
 // A cursor beyond the end, as after a restored backup, must not look like a healthy subscription.
 func TestSubscriptionAheadOfTheNode(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		const events = "/v1/topics/t/events"
 		g.serveEvents(5, 10)
 		cursor := g.request("GET", events, "").header.Get(cursorHeader)
@@ -206,7 +206,7 @@ func TestSubscriptionAheadOfTheNode(t *testing.T) {
 }
 
 func TestShutdownWithAStalledSubscriber(t *testing.T) {
-	withGateway(t, Config{}, func(g *testGateway) {
+	withServer(t, Config{}, func(g *testServer) {
 		g.serveEvents(10_000, 1000)
 		defer g.subscribe().Close()
 		start := time.Now()

@@ -19,7 +19,7 @@ var errSubscriberGone = errors.New("the subscriber has disconnected or stopped r
 
 // A subscriber writes the pages of a subscription as server-sent events.
 type subscriber struct {
-	server    *Server
+	shared    *subscriptions
 	out       io.WriteCloser
 	topic     string
 	oneStream bool
@@ -35,18 +35,18 @@ type subscriber struct {
 // Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
 // that is free.
 func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscription.Limits, error) {
-	config, memory := &u.server.config, u.server.subscriptions.memory
+	meters, memory := u.shared.meters, u.shared.memory
 	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes}
-	if memory.Available() < int64(config.MaxBytesInFlight/2) {
+	if memory.Available() < int64(u.shared.totalMemory/2) {
 		limits.Bytes = freeFlushBytes / 2
 	}
 	sent := u.unmetered
 	u.unmetered = 0
-	if quotas := config.Quotas(); quotas != nil {
+	if quotas := u.shared.quotas(); quotas != nil {
 		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
-		overdrawn, wait := config.Meters.Add(&byteRate, float64(sent)) > 0, config.Meters.Add(&share, 100*busy.Seconds())
+		overdrawn, wait := meters.Add(&byteRate, float64(sent)) > 0, meters.Add(&share, 100*busy.Seconds())
 		if overdrawn && wait == 0 {
-			wait = config.Meters.Admit(&byteRate, u, 0)
+			wait = meters.Admit(&byteRate, u, 0)
 		}
 		if wait > 0 {
 			_ = sleep.For(ctx, min(wait, subscription.Heartbeat)) // The caller checks the context.
@@ -58,7 +58,7 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 		limits.Events = 1
 	}
 	if u.wanted > u.held {
-		u.server.subscriptions.disconnectStalled()
+		u.shared.disconnectStalled()
 		if memory.Acquire(ctx, u.wanted, stallTimeout) != nil {
 			return subscription.Limits{}, ctx.Err() // After a mere timeout, the subscriber is asked again.
 		}
@@ -70,15 +70,15 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 // Send implements subscription.Subscriber.
 func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, error) {
 	defer u.release()
-	if err := u.server.renew(ctx, u.grant); err != nil {
+	if err := u.grant.renew(ctx); err != nil {
 		return false, err
 	}
 	flush, count := u.encode(page), len(page.Events)
 	page.Events = nil // Only the flush stays in memory while a slow client reads it.
-	needed := int64(min(len(flush), u.server.config.MaxBytesInFlight))
+	needed := int64(min(len(flush), u.shared.totalMemory))
 	large := count > 0 && needed > freeFlushBytes
 	if large {
-		flushes := u.server.subscriptions.flushes
+		flushes := u.shared.flushes
 		shared := flushes.join(flush, needed, &u.held)
 		if shared == nil {
 			if u.squeezed = true; count == 1 {
@@ -96,8 +96,8 @@ func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, e
 	if count > 0 {
 		u.squeezed = false
 		u.unmetered += len(flush)
-		u.server.subscriptions.events.Add(int64(count))
-		u.server.counted.SentBytes.Add(int64(len(flush)))
+		u.shared.events.Add(int64(count))
+		u.shared.sentBytes.Add(int64(len(flush)))
 	}
 	return true, nil
 }
@@ -108,7 +108,7 @@ func (u *subscriber) write(flush []byte, large bool) error {
 		_, err := u.out.Write(flush)
 		return err
 	}
-	holders := &u.server.subscriptions.holders
+	holders := &u.shared.holders
 	defer holders.Delete(u)
 	for piece := range slices.Chunk(flush, stallBytes) {
 		holders.Store(u, time.Now())
@@ -131,16 +131,16 @@ func (s *subscriptions) disconnectStalled() {
 
 func (u *subscriber) release() {
 	if u.held > 0 {
-		u.server.subscriptions.memory.Release(u.held)
+		u.shared.memory.Release(u.held)
 		u.held = 0
 	}
 }
 
 // encode returns the messages for a page.
 func (u *subscriber) encode(page *subscription.Page) []byte {
-	mark := u.server.mark("")
+	mark := u.shared.history.mark("")
 	if len(page.Events) == 0 {
-		return []byte("id: " + u.server.issue(page.Position) + "\n\n")
+		return []byte("id: " + u.shared.history.issue(page.Position) + "\n\n")
 	}
 	var event []byte
 	flush := make([]byte, 0, subscription.Bytes(page.Events))
@@ -150,7 +150,7 @@ func (u *subscriber) encode(page *subscription.Page) []byte {
 			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
 			flush = fmt.Appendf(flush, "id: %d%s\n", e.Version, mark)
 		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
-			flush = fmt.Appendf(flush, "id: %s\n", u.server.issue(page.Position))
+			flush = fmt.Appendf(flush, "id: %s\n", u.shared.history.issue(page.Position))
 		}
 		flush = appendDataLines(flush, event)
 	}

@@ -19,7 +19,7 @@ type lossBody struct {
 }
 
 // previewLosses counts the records that a topic would lose if one config changed.
-func (s *Server) previewLosses(r *httpserver.Request) error {
+func (h *topicHandler) previewLosses(r *httpserver.Request) error {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "config", "value")
 	if err != nil {
 		return badRequest("%v", err)
@@ -27,10 +27,10 @@ func (s *Server) previewLosses(r *httpserver.Request) error {
 	if query["config"] == "" {
 		return badRequest("name a config, as in ?config=retention.ms&value=86400000; without a value, it returns to its default")
 	}
-	if err := s.checkClient(r, access.Describe, topicOf(r)); err != nil {
+	if err := h.guard.checkClient(r, access.Describe, topicOf(r)); err != nil {
 		return err
 	}
-	topic, err := s.findTopic(r.Variable("topic"), true)
+	topic, err := findTopic(h.broker, r.Variable("topic"), true)
 	if err != nil {
 		return err
 	}
@@ -38,10 +38,10 @@ func (s *Server) previewLosses(r *httpserver.Request) error {
 	if value, given := query["value"]; given {
 		change[query["config"]] = &value
 	}
-	if err := s.alterConfigs(r, meta.ResourceTopic, topicOf(r), change, nil, true); err != nil {
+	if err := h.changes.alterConfigs(r, meta.ResourceTopic, topicOf(r), change, nil, true); err != nil {
 		return definite(err)
 	}
-	losses, err := s.countLosses(r.Context, topic, s.config.Broker.View().OptionsAfter(topic, change))
+	losses, err := h.countLosses(r.Context, topic, h.broker.View().OptionsAfter(topic, change))
 	if err != nil {
 		return definite(err)
 	}
@@ -49,9 +49,9 @@ func (s *Server) previewLosses(r *httpserver.Request) error {
 }
 
 // countLosses has an entry for each limit that becomes stricter and affects a record.
-func (s *Server) countLosses(ctx context.Context, topic *meta.Topic, after meta.TopicOptions) ([]lossBody, error) {
+func (h *topicHandler) countLosses(ctx context.Context, topic *meta.Topic, after meta.TopicOptions) ([]lossBody, error) {
 	losses, before := []lossBody{}, topic.Options
-	records, err := s.config.Broker.AppliedRecords(topic.Name)
+	records, err := h.broker.AppliedRecords(topic.Name)
 	if err != nil || after.EventStore {
 		return losses, err
 	}
@@ -69,7 +69,7 @@ func (s *Server) countLosses(ctx context.Context, topic *meta.Topic, after meta.
 	}
 	beyondSize := func() (browse.Position, error) {
 		return browse.NewPosition(records, -1, func(partition int32) (record.Offset, error) {
-			p, err := s.config.Broker.PartitionOf(topic, partition)
+			p, err := h.broker.PartitionOf(topic, partition)
 			if err != nil {
 				return 0, err
 			}

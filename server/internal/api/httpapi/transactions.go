@@ -2,8 +2,21 @@ package httpapi
 
 import (
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/internal/api/admin"
+	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
+
+// A transactionHandler lists the open transactions of Kafka's producers.
+type transactionHandler struct {
+	broker *broker.Broker
+	admin  *admin.Admin
+	guard  *guard
+}
+
+func (h *transactionHandler) addRoutes(routes *router) {
+	routes.addThrottled("GET", "/v1/transactions", "transactions", anyUser, access.RequestPercentage, h.list)
+}
 
 type (
 	transactionBody struct {
@@ -21,18 +34,18 @@ type (
 	}
 )
 
-// transactions returns the open transactions that the client may describe, oldest first.
-func (s *Server) transactions(r *httpserver.Request) error {
+// list returns the open transactions that the client may describe, oldest first.
+func (h *transactionHandler) list(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	all, err := s.config.Admin.Transactions(r.Context)
+	all, err := h.admin.Transactions(r.Context)
 	if err != nil {
 		return err
 	}
-	bodies, now := []transactionBody{}, s.config.Broker.Now()
+	bodies, now := []transactionBody{}, h.broker.Now()
 	for _, t := range all {
-		if !s.allows(r, access.Describe, access.Resource{Type: access.TransactionalID, Name: t.ID}) {
+		if !h.guard.allows(r, access.Describe, access.Resource{Type: access.TransactionalID, Name: t.ID}) {
 			continue
 		}
 		body := transactionBody{
@@ -40,7 +53,7 @@ func (s *Server) transactions(r *httpserver.Request) error {
 			AgeMs: max(0, now.Sub(t.Started).Milliseconds()), TimeoutMs: t.Timeout.Milliseconds(), Partitions: []transactionPartitionBody{},
 		}
 		for _, p := range t.Partitions {
-			if s.allows(r, access.Describe, topicNamed(p.Topic)) {
+			if h.guard.allows(r, access.Describe, topicNamed(p.Topic)) {
 				body.Partitions = append(body.Partitions, transactionPartitionBody{spanOf(p.Span), int64(p.Open)})
 			}
 		}

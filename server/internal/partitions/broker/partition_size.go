@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/disk/cleaner"
 )
 
@@ -43,6 +44,22 @@ func (p *Partition) Size(ctx context.Context) (int64, error) {
 
 // Sizes reads only the runs that were added since the last call, unless others were removed.
 func (p *Partition) Sizes(ctx context.Context) (Sizes, error) { return p.state.measure(ctx) }
+
+// TopicSizes adds up the sizes of a topic's partitions. It fails if ctx ends first, and the next call continues.
+func (b *Broker) TopicSizes(ctx context.Context, topic *meta.Topic) (total Sizes, _ error) {
+	for number := range int32(len(topic.Partitions)) {
+		p, err := b.PartitionOf(topic, number)
+		if err != nil {
+			return total, err
+		}
+		sizes, err := p.Sizes(ctx)
+		if err != nil {
+			return total, err
+		}
+		total.Local, total.Cold = total.Local+sizes.Local, total.Cold+sizes.Cold
+	}
+	return total, nil
+}
 
 // A resizing carries a known size over a slice or a rewrite. Counting anew would never end in a large partition that
 // commits one every second. Its methods do nothing if it is nil.

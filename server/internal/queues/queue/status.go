@@ -21,6 +21,14 @@ type Status struct {
 	Problem    string // why dead letters cannot be stored
 }
 
+// OldestAge returns for how many milliseconds the oldest unsettled record has been due, or 0 if there is none.
+func (s *Status) OldestAge(nowMillis int64) int64 {
+	if s.OldestTime == 0 {
+		return 0
+	}
+	return max(0, nowMillis-s.OldestTime)
+}
+
 // Add adds another partition.
 func (s *Status) Add(other *Status) {
 	for i, number := range s.numbers() {
