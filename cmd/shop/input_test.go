@@ -29,7 +29,7 @@ func checkEncodings(t *testing.T, s *testShop) {
 	defer c.Close()
 	for i, test := range []struct{ mark, name, fails string }{
 		{mark: "\ufeff", name: "Renée"},
-		{mark: "\xfe\xff", name: "Renée"},
+		{mark: "\xfe\xff", name: "Renée", fails: "is not UTF-8"},
 		{name: "Ren\xe9e", fails: "is not UTF-8"},
 		{name: `Ren\ud83d`, fails: "surrogate"},
 	} {

@@ -50,7 +50,7 @@ func TestFileIsReadAsMeant(t *testing.T) {
 		{file: "data: [a, b]\n", fails: "has 2 values"},
 		{file: "broker-config: {num.partitions: 1, num.partitions: 2}\n", fails: "set twice"},
 		{file: "\ufeffnode: 2\rdata: é\r", flag: "data", want: "é"},
-		{file: "node: 2\ndata: \xe9\n", fails: "line 2, column 7 is not UTF-8"},
+		{file: "node: 2\ndata: \xe9\n", fails: "save it as UTF-8"},
 	} {
 		cmd, err := prepareCommand(t, "serve", test.file, env)
 		switch {

@@ -29,7 +29,7 @@ func TestAppendedTextIsUTF8(t *testing.T) {
 	for flag, text := range map[string]string{
 		"--data": "{\"n\":\"\xe4\"}", "--id": "\xe4", "--type": "\xff", "--source": "/\xc3", "--extension": "a=\xe4",
 	} {
-		checkCommandFails(t, []string{"stream", "append", "t", "k", "-d", "1", flag, text, "--http", nobody, "--timeout", "1s"}, flag, "is not UTF-8", "iconv")
+		checkCommandFails(t, []string{"stream", "append", "t", "k", "-d", "1", flag, text, "--http", nobody, "--timeout", "1s"}, flag, "is not UTF-8", "switch the terminal")
 	}
 }
 
@@ -50,6 +50,9 @@ func TestInputs(t *testing.T) {
 		{input: utf16Of(t, text, unicode.LittleEndian, unicode.UseBOM), want: "ä=1 b=2"},
 		{input: utf16Of(t, text, unicode.BigEndian, unicode.UseBOM), want: "ä=1 b=2"},
 		{input: utf16Of(t, "a:1\n", unicode.LittleEndian, unicode.IgnoreBOM), fails: "UTF-16"},
+		{input: "a\x00\x00\x00:\x00\x00\x00", fails: "save it as UTF-8"},
+		{input: "\xff\xfe\x00\x00a\x00\x00\x00:\x00\x00\x00", fails: "save it as UTF-8"},
+		{input: "\x00\x00\x00\x00\x01:\xff\x00\xe9\n", want: "\x00\x00\x00\x00\x01=\xff\x00\xe9"},
 		{input: strings.ReplaceAll(text, "\n", "\r"), want: "ä=1 b=2"},
 		{input: "\ufeffä:1\n\ufeffb:2\n", want: "ä=1 b=2"},
 		{input: "\nä:1\n\nb:2\n\n", want: "ä=1 b=2"},

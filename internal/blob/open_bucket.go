@@ -112,7 +112,7 @@ func newTransport(a *account) (http.RoundTripper, error) {
 	if err != nil {
 		return nil, err
 	}
-	bundle, err := charset.ReadLatin1File(path)
+	bundle, err := charset.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

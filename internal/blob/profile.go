@@ -53,7 +53,7 @@ func (a *account) addFile(name string, isCredentials bool) error {
 	if err != nil {
 		return nil //nolint:nilerr // A service may have no home directory, or one that it cannot enter.
 	}
-	text, err := charset.ReadLatin1File(path)
+	text, err := charset.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read AWS settings: %w", err)
 	}

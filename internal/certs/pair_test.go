@@ -12,7 +12,7 @@ func TestFilesSavedByEditors(t *testing.T) {
 	for name, save := range map[string]func(string) string{
 		"byte-order mark and CRLF": func(text string) string { return "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n") },
 		"UTF-16":                   func(text string) string { return "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00" },
-		"comment in Latin-1":       func(text string) string { return "subject=Ren\xe9e\n" + text },
+		"comment":                  func(text string) string { return "subject=Renée\n" + text },
 	} {
 		folder := t.TempDir()
 		if _, err := Create(folder, Set{Nodes: map[int32][]string{1: {"localhost"}}}); err != nil {
@@ -30,5 +30,15 @@ func TestFilesSavedByEditors(t *testing.T) {
 		if _, err := OpenNode(folder, 1, slog.New(slog.DiscardHandler)); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestFileThatIsNotText(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "ca.cer")
+	if err := os.WriteFile(name, []byte("\x30\x82\x01\x00"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := readCAs(name); err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "as UTF-8, in PEM format") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -10,8 +10,6 @@ import (
 	"os"
 	"slices"
 	"time"
-
-	"github.com/stela-db/stela/internal/charset"
 )
 
 // checkInterval is the minimum time between two checks of the files.
@@ -108,7 +106,7 @@ type authorities struct {
 
 // readCAs reads a file of CAs. It skips certificates that it cannot parse, as crypto/x509 does.
 func readCAs(name string) (cas *authorities, complete bool, err error) {
-	rest, err := charset.ReadLatin1File(name)
+	rest, err := readPEM(name)
 	if err != nil {
 		return nil, false, err
 	}

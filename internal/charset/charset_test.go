@@ -1,6 +1,7 @@
 package charset
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -13,11 +14,10 @@ func TestDecode(t *testing.T) {
 	for input, want := range map[string]string{
 		"":                                 "",
 		"é\n":                              "é\n",
-		"\ufeffé":                          "é",
+		"\ufeff":                           "",
+		"\ufeffé\ufffd":                    "é\ufffd",
 		"\xff\xfe\xe9\x00\x3d\xd8\x00\xde": "é😀",
 		"\xfe\xff\x00\xe9":                 "é",
-		"\xff\xfe\x00\x00\xe9\x00\x00\x00": "é",
-		"\x00\x00\xfe\xff\x00\x00\x00\xe9": "é",
 	} {
 		if got, err := Decode([]byte(input)); err != nil || string(got) != want {
 			t.Errorf("Decode(%q) = %q, %v; want %q", input, got, err, want)
@@ -29,35 +29,62 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-func TestUnmarshalJSON(t *testing.T) {
-	for _, test := range []struct{ input, want, fails string }{
-		{input: `"\ud83d\ude00 \u00e9 \\ud83d"`, want: `😀 é \ud83d`},
-		{input: "\ufeff\"\ufffd\"", want: "\ufffd"},
-		{input: "\n\"Ren\xe9e\"", fails: "line 2, column 5 is not UTF-8"},
-		{input: "\"\x00a\x00\"\x00", fails: "UTF-16 without a byte-order mark"},
-		{input: "\xff\xfe\"\x00\x3d\xd8\"\x00", fails: "byte-order mark names"},
-		{input: "\xff\xfe\"\x00\"", fails: "byte-order mark names"},
-		{input: `"a\ud83d"`, fails: `column 3: \ud83d is half`},
-		{input: `"\ude00\ud83d"`, fails: `\ude00 is half`},
-		{input: `"\ud8`, fails: "unexpected end"},
+func TestOtherEncodingsAreRejected(t *testing.T) {
+	for name, input := range map[string]string{
+		"Latin-1":                  "Ren\xe9e",
+		"Latin-1 after a mark":     "\ufeffRen\xe9e",
+		"UTF-16LE without a mark":  "a\x00",
+		"UTF-16BE without a mark":  "\x00a",
+		"UTF-16 that is cut":       "\xff\xfea\x00b",
+		"half of a surrogate pair": "\xff\xfe\x3d\xd8a\x00",
+		"UTF-32LE":                 "\xff\xfe\x00\x00a\x00\x00\x00",
+		"UTF-32BE":                 "\x00\x00\xfe\xff\x00\x00\x00a",
 	} {
-		var got string
-		err := UnmarshalJSON([]byte(test.input), &got)
-		if got != test.want || (err != nil) != (test.fails != "") || err != nil && !strings.Contains(err.Error(), test.fails) {
-			t.Errorf("%q: got %q, %v; want %q, %q", test.input, got, err, test.want, test.fails)
+		if got, err := Decode([]byte(input)); !errors.Is(err, ErrNotUTF8) {
+			t.Errorf("%s: got %q, %v", name, got, err)
+		}
+		if got, err := io.ReadAll(NewReader(strings.NewReader(input))); strings.HasPrefix(name, "UTF-32") && !errors.Is(err, ErrNotUTF8) {
+			t.Errorf("%s: the reader returns %q, %v", name, got, err)
 		}
 	}
 }
 
+func TestReaderPassesBinaryData(t *testing.T) {
+	for _, input := range []string{"\xff", "\xff\x00\xfe\n", "\xef\xbb\n", "\x00\x00\x00\x00\x01\xe9\n\xff\xfe"} {
+		if got, err := io.ReadAll(NewReader(strings.NewReader(input))); err != nil || string(got) != input {
+			t.Errorf("%q was read as %q, %v", input, got, err)
+		}
+	}
+}
+
+func TestReaderDoesNotWaitAfterAShortLine(t *testing.T) {
+	for _, line := range []string{"\n", "y\n", "\x00\n"} {
+		input := io.MultiReader(strings.NewReader(line), readerFunc(func() { t.Errorf("%q is held back", line) }))
+		if n, err := NewReader(input).Read(make([]byte, 8)); n != len(line) || err != nil {
+			t.Errorf("%q: read %d bytes, %v", line, n, err)
+		}
+	}
+}
+
+type readerFunc func()
+
+func (f readerFunc) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
 func TestReadFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(name, []byte("a\r\n\xe9\rb\n"), 0o600); err != nil {
-		t.Fatal(err)
+	read := func(text string) ([]byte, error) {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return ReadFile(name)
 	}
-	if _, err := ReadFile(name); err == nil || !strings.Contains(err.Error(), name+": line 2, column 1") {
-		t.Errorf("ReadFile: %v", err)
+	if got, err := read("a\r\né\rb\n"); err != nil || string(got) != "a\né\nb\n" {
+		t.Errorf("got %q, %v", got, err)
 	}
-	if got, err := ReadLatin1File(name); err != nil || string(got) != "a\né\nb\n" {
-		t.Errorf("ReadLatin1File: %q, %v", got, err)
+	if _, err := read("\xe9"); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), name+": ") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/cloudevents"
+	"github.com/stela-db/stela/internal/strictjson"
 )
 
 // maxLineBytes has room for the largest record, even if JSON escapes all its characters.
@@ -138,20 +139,15 @@ func (d *Reader) readEvents(page gjson.Result, visit func(*Record) error) error 
 }
 
 func checkSyntax(text []byte) error {
-	switch {
-	case charset.IsWide(text):
-		return charset.Check(text)
-	case !utf8.Valid(text):
-		if bytes.Contains(text, []byte(`"tstype":`)) { // Converting kcat's output would corrupt records such as Avro.
-			return fmt.Errorf("the record is %w, so 'kcat -J' wrote invalid JSON; read the topic with 'stela consume -o json' instead", charset.ErrNotUTF8)
-		}
-		return fmt.Errorf("the text is %w; convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'", charset.ErrNotUTF8)
+	switch isText := utf8.Valid(text); {
+	case !isText && bytes.Contains(text, []byte(`"tstype":`)): // Converting kcat's output would corrupt records such as Avro.
+		return errors.New("the record is not UTF-8, so 'kcat -J' wrote invalid JSON; read the topic with 'stela consume -o json' instead")
+	case !isText || bytes.ContainsRune(text, 0):
+		return charset.ErrNotUTF8
 	case !cloudevents.ValidJSON(text):
 		return fmt.Errorf("%w%s", json.Unmarshal(text, &struct{}{}), example)
-	case bytes.Contains(text, []byte(`\u`)) && charset.CheckJSON(text) != nil:
-		return errors.New("a string has half of a surrogate pair; write the whole character")
 	}
-	return nil
+	return strictjson.CheckCharacters(text)
 }
 
 func (d *Reader) readTopic(text []byte, format gjson.Result) error {

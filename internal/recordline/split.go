@@ -80,7 +80,7 @@ func (s *splitter) skip(c byte) error {
 	case c == '[' && !s.inArray, c == ']' && s.inArray:
 		s.inArray = !s.inArray
 	case c == 0:
-		return errors.New("the text looks like UTF-16 without a byte-order mark; save it as UTF-8")
+		return charset.ErrNotUTF8
 	case bytes.IndexByte([]byte(" \t\r\n,\x1a"+charset.ByteOrderMark), c) < 0:
 		return errors.New("expected a JSON object" + example)
 	}

@@ -16,7 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/strictjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 )
@@ -88,7 +88,7 @@ func decodeStrictly[C any](body []byte) (command C, err error) {
 	if !utf8.Valid(body) {
 		return command, errors.New("not valid UTF-8")
 	}
-	if err := charset.CheckMembers(body, &command); err != nil {
+	if err := strictjson.CheckMembers(body, &command); err != nil {
 		return command, err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))

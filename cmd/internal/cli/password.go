@@ -14,11 +14,11 @@ import (
 func (g *Globals) ReadPassword(ctx context.Context, prompt string) (string, error) {
 	if !command.IsTerminal(g.In) {
 		line, err := bufio.NewReader(charset.NewReader(g.In)).ReadString('\n')
+		if _, wrong := charset.Decode([]byte(line)); wrong != nil || errors.Is(err, charset.ErrNotUTF8) {
+			return "", command.Usagef("standard input: %w", charset.ErrNotUTF8)
+		}
 		if line = strings.TrimRight(line, "\r\n"); line == "" {
 			return "", command.Usage(errors.Join(errors.New("standard input has no password in its first line"), err))
-		}
-		if err := charset.Check([]byte(line)); err != nil {
-			return "", command.Usagef("standard input: %w", err)
 		}
 		return line, nil
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/charset"
@@ -75,13 +76,16 @@ func eachLine(ctx context.Context, r io.Reader, raw bool, visit func(number int,
 	return ctx.Err()
 }
 
-// checkText returns an error if the first line shows that lines are not what the user wants to send: it is UTF-16 without
-// a byte-order mark, or the beginning of a JSON array.
+// paddedText matches characters with zero bytes between them. A zero byte alone proves nothing, because records may be binary.
+var paddedText = regexp.MustCompile(`^\x00*(\PC\x00+){2}`)
+
+// checkText returns an error if the first line shows that lines are not what the user wants to send: it is text whose
+// line feeds have several bytes, or the beginning of a JSON array.
 func checkText(number int, text []byte) error {
 	switch {
 	case number != 1:
-	case charset.IsWide(text):
-		return command.WithHint(fmt.Errorf("line 1 looks like UTF-16 without a byte-order mark"), "convert it with 'iconv -f UTF-16LE -t UTF-8', or send it unchanged with --raw")
+	case paddedText.Match(text):
+		return command.WithHint(errors.New("standard input looks like UTF-16 or UTF-32"), "save it as UTF-8, or send it unchanged with --raw")
 	case opensArray(text):
 		return command.WithHint(fmt.Errorf("line 1 starts a JSON array that spans several lines"), "put each element on a line with \"jq -c '.[]'\", or send the lines unchanged with --raw")
 	}

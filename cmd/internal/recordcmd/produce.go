@@ -183,9 +183,9 @@ func (c *produce) begin(number int, text []byte) {
 	defer c.mu.Unlock()
 	c.ledger.begin(number)
 	c.warnOfCut(number, text)
-	if !c.raw && !c.warned && !utf8.Valid(text) {
+	if !c.raw && !c.warned && (!utf8.Valid(text) || bytes.ContainsRune(text, 0)) {
 		c.warned = true
-		fmt.Fprintf(c.Err, "warning: line %d is not UTF-8 and is sent unchanged; convert text with iconv, or use --raw for binary data\n", number)
+		fmt.Fprintf(c.Err, "warning: line %d is not UTF-8 text and is sent unchanged; save text as UTF-8, or use --raw for binary data\n", number)
 	}
 }
 

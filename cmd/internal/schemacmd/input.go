@@ -100,8 +100,10 @@ func (c *input) readText(name string) (string, error) {
 	if len(text) > maxFileBytes {
 		return "", fmt.Errorf("%s is larger than %d MiB; name the file of one schema", name, maxFileBytes>>20)
 	}
-	text, err = charset.Decode(text)
-	return string(text), err
+	if text, err = charset.Decode(text); err != nil {
+		return "", fmt.Errorf("%s: %w", name, err)
+	}
+	return string(text), nil
 }
 
 // isAvro recognizes an Avro schema in a .json file by a type that JSON Schema does not have.

@@ -27,7 +27,7 @@ var (
 // ReadClientConfig reads the addresses and the login from a Kafka client's properties. It names the
 // line of a setting that it cannot use, and writes a note about those that have no effect.
 func ReadClientConfig(file string, notes io.Writer) (client.Config, error) {
-	text, err := charset.ReadLatin1File(file)
+	text, err := charset.ReadFile(file)
 	if err != nil {
 		return client.Config{}, command.Usage(err)
 	}

@@ -200,7 +200,7 @@ func (s *store) readFile(path string) error {
 		}
 		return err
 	}
-	if data, err = charset.ReadLatin1File(path); err != nil {
+	if data, err = charset.ReadFile(path); err != nil {
 		return err
 	}
 	return s.readPEM(string(data))

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/strictjson"
 )
 
 // A partitionEntry is one partition in the JSON files that scripts take. What the file leaves out is nil.
@@ -24,7 +24,7 @@ func readPartitions(file string) ([]partitionEntry, error) {
 		Version    *int             `json:"version"`
 		Partitions []partitionEntry `json:"partitions"`
 	}
-	if err := charset.UnmarshalJSON([]byte(text), &plan); err != nil {
+	if err := strictjson.Unmarshal([]byte(text), &plan); err != nil {
 		return nil, command.Usagef("%s: %w; see the example in the help", file, err)
 	}
 	if plan.Version != nil && *plan.Version != 1 {

@@ -25,7 +25,7 @@ func readText(file string) (string, error) {
 func readProperties(file string, pairs []string) (properties, error) {
 	p := properties{}
 	if file != "" {
-		text, err := charset.ReadLatin1File(file)
+		text, err := charset.ReadFile(file)
 		if err != nil {
 			return nil, command.Usage(err)
 		}

@@ -200,12 +200,12 @@ func TestEntities(t *testing.T) {
 func TestPropertiesEncodings(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "client.properties")
 	for text, want := range map[string]string{
-		"# comment\ra=\xe9\r": "é", "\xff\xfea\x00=\x00\xe9\x00": "é", `a=\ud83d\ude00`: "😀",
+		"# comment\ra=é\r": "é", "a=\xe9": "", "\xff\xfea\x00=\x00\xe9\x00": "é", `a=\ud83d\ude00`: "😀",
 	} {
 		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := readProperties(name, nil); err != nil || got["a"] != want {
+		if got, err := readProperties(name, nil); (err != nil) != (want == "") || got["a"] != want {
 			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
 		}
 	}

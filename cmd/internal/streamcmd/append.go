@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
@@ -157,8 +158,8 @@ func (c *streamAppend) checkFlags() error {
 		{"--data", c.data}, {"--id", []string{c.id}}, {"--type", []string{c.kind}}, {"--source", []string{c.source}}, {"--extension", c.extensions},
 	} {
 		for _, text := range flag.texts {
-			if err := charset.Check([]byte(text)); err != nil {
-				return command.WithHint(fmt.Errorf("%s: %w", flag.name, err), "nothing was appended")
+			if !utf8.ValidString(text) {
+				return command.WithHint(fmt.Errorf("%s is not UTF-8", flag.name), "switch the terminal or the script to UTF-8; nothing was appended")
 			}
 		}
 	}

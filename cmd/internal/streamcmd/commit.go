@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
@@ -65,8 +66,8 @@ func (c *streamCommit) run(ctx context.Context, topic string, files []string) er
 	if c.timeout <= 0 {
 		return command.Usagef("--timeout is %v; use a positive duration", c.timeout)
 	}
-	if err := charset.Check([]byte(c.id)); err != nil {
-		return command.Usagef("--id: %v", err)
+	if !utf8.ValidString(c.id) {
+		return command.Usagef("--id is not UTF-8; switch the terminal or the script to UTF-8")
 	}
 	document, err := c.readDocument(files)
 	if err == nil {
@@ -128,7 +129,7 @@ func (c *streamCommit) readDocument(files []string) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}
 	if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
-		line, column := charset.Position(text[:max(syntax.Offset-1, 0)])
+		line, column := lineAndColumn(text[:max(syntax.Offset-1, 0)])
 		return nil, fmt.Errorf("line %d, column %d of %s is not JSON: %w", line, column, name, syntax)
 	}
 	return text, nil

@@ -75,8 +75,13 @@ func explainJSON(text []byte, from int64, err error) error {
 		at = int64(len(bytes.TrimRight(text, " \t\r\n")))
 		err = errors.New("unterminated value")
 	}
-	line, column := charset.Position(text[:min(at, int64(len(text)))])
+	line, column := lineAndColumn(text[:min(at, int64(len(text)))])
 	return command.WithHint(fmt.Errorf("line %d, column %d of standard input is not JSON: %w", line, column, err), "write one JSON value per line; nothing was appended")
+}
+
+// lineAndColumn returns the place of the byte that follows before. Both count from 1.
+func lineAndColumn(before []byte) (line, column int) {
+	return bytes.Count(before, []byte("\n")) + 1, len(before) - bytes.LastIndexByte(before, '\n')
 }
 
 // newestEvents is how many of a stream's events explainRepeated compares.

@@ -15,12 +15,13 @@ func TestSplitEvents(t *testing.T) {
 		{text: "{\"n\":1}\n{\"n\":}\n", fails: "line 2, column 6"},
 		{text: "{\"n\":1}\n{\"n\":", fails: "line 2, column 6"},
 		{text: "hello\n", fails: "line 1, column 1"},
-		{text: "{\"n\":1}\n{\"n\":\"\xe4\"}\n", fails: "standard input: line 2, column 7 is not UTF-8"},
+		{text: "{\"n\":1}\n{\"n\":\"\xe4\"}\n", fails: "standard input: the text is not UTF-8"},
 		{text: "{\"n\":\"\ufffdä\"}\n", want: "{\"n\":\"\ufffdä\"}"},
 		{text: "\n", want: ""},
 		{text: "1\r[2]\r", want: "1|[2]"},
-		{text: "\xff\xfe\x00\x001\x00\x00\x00", want: "1"},
-		{text: "1\x002\x00", fails: "UTF-16"},
+		{text: "\xff\xfe1\x00", want: "1"},
+		{text: "\xff\xfe\x00\x001\x00\x00\x00", fails: "save it as UTF-8"},
+		{text: "1\x002\x00", fails: "save it as UTF-8"},
 	} {
 		got, err := splitEvents([]byte(test.text))
 		if test.fails != "" {

@@ -2,9 +2,11 @@
 package jsonbody
 
 import (
+	"bytes"
 	"net/http"
 
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/strictjson"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -14,8 +16,7 @@ func Decode(r *web.Request, into any) error {
 	if err := r.DecodeJSON(into); err != nil {
 		return err
 	}
-	text, _ := charset.Decode(r.Body()) // DecodeJSON has checked the encoding.
-	if err := charset.CheckSpelling(text, into); err != nil {
+	if err := strictjson.CheckSpelling(bytes.TrimPrefix(r.Body(), []byte(charset.ByteOrderMark)), into); err != nil {
 		return web.NewProblem(http.StatusBadRequest, "body: %v", err)
 	}
 	return nil

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/strictjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/shop/api"
@@ -128,7 +128,7 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		if err := json.Compact(&compact, body.ShipTo); err != nil || compact.Bytes()[0] != '{' {
 			return bad("shipTo: expected an object")
 		}
-		if err := charset.CheckMembers(body.ShipTo, new(any)); err != nil {
+		if err := strictjson.CheckMembers(body.ShipTo, new(any)); err != nil {
 			return bad("shipTo: %v", err)
 		}
 		var written bytes.Buffer // as encoding/json writes it into events, for comparisons

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/strictjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
@@ -81,7 +82,7 @@ type foreignMembers struct {
 // a replay recognizes their records only in the order's stream.
 func parseForeign(value []byte) (foreignOrder, error) {
 	var raw foreignMembers
-	if err := charset.CheckJSON(value); err != nil {
+	if err := strictjson.CheckCharacters(value); err != nil {
 		return foreignOrder{}, fmt.Errorf("parse order json: %w", err)
 	}
 	if bytes.HasPrefix(value, []byte(charset.ByteOrderMark)) {
@@ -96,7 +97,7 @@ func parseForeign(value []byte) (foreignOrder, error) {
 		return foreignOrder{}, errors.New("more data after the order's json")
 	}
 	o, err := raw.order()
-	return o, cmp.Or(charset.CheckMembers(value, &raw), charset.CheckSpelling(value, &raw), checkNoAddress(value), err)
+	return o, cmp.Or(strictjson.CheckMembers(value, &raw), strictjson.CheckSpelling(value, &raw), checkNoAddress(value), err)
 }
 
 // checkNoAddress rejects an address instead of shipping without it. The order cannot keep it, because only
@@ -118,7 +119,7 @@ func HasAddress(value []byte) bool {
 	}
 	object, isObject := address.ShipTo.(map[string]any)
 	isEmpty := address.ShipTo == nil || address.ShipTo == "" || isObject && len(object) == 0
-	return !isEmpty || charset.CheckSpelling(value, &address) != nil
+	return !isEmpty || strictjson.CheckSpelling(value, &address) != nil
 }
 
 func (raw *foreignMembers) order() (foreignOrder, error) {

@@ -13,7 +13,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/strictjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/internal/fastjson"
@@ -122,7 +122,7 @@ func (s *submission) UnmarshalJSON(text []byte) error {
 	if err := fastjson.Unmarshal(text, &s.OrderSubmitted); err != nil {
 		return err
 	}
-	s.Misspelled = charset.CheckSpelling(text, &s.OrderSubmitted)
+	s.Misspelled = strictjson.CheckSpelling(text, &s.OrderSubmitted)
 	return nil
 }
 

@@ -10,9 +10,9 @@ func TestBodyEncodings(t *testing.T) {
 	wide := strings.Join(strings.Split(event, ""), "\x00") + "\x00"
 	for body, fails := range map[string]string{
 		"\ufeff" + event:  "",
-		"\xff\xfe" + wide: "",
-		wide:              "UTF-16 without a byte-order mark",
-		strings.Replace(event, `"a"`, "\"\xe9\"", 1): "line 1, column 28 is not UTF-8",
+		"\xff\xfe" + wide: "not valid utf-8",
+		wide:              "not json",
+		strings.Replace(event, `"a"`, "\"\xe9\"", 1): "not valid utf-8",
 	} {
 		events, err := parseEvents([]byte(body), true)
 		if fails == "" && (err != nil || len(events) != 1) || fails != "" && (err == nil || !strings.Contains(err.Error(), fails)) {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -86,10 +87,7 @@ func parseEvents(body []byte, single bool) ([]eventstore.Event, error) {
 
 // decodeJSON returns a body as valid JSON in UTF-8.
 func decodeJSON(body []byte) ([]byte, error) {
-	body, err := charset.Decode(body)
-	if err != nil {
-		return nil, fmt.Errorf("the body is not valid utf-8: %w", err)
-	}
+	body = bytes.TrimPrefix(body, []byte(charset.ByteOrderMark))
 	return body, checkJSON(body)
 }
 

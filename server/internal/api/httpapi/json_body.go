@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/strictjson"
 )
 
 // decodeBody reads a request whose body is one JSON object and that has no query. example shows the
@@ -25,10 +26,7 @@ func decodeBody(r *httpserver.Request, into any, example string) error {
 	if err != nil {
 		return err
 	}
-	if body, err = charset.Decode(body); err == nil {
-		err = decodeStrictly(body, into)
-	}
-	if err != nil {
+	if err := decodeStrictly(bytes.TrimPrefix(body, []byte(charset.ByteOrderMark)), into); err != nil {
 		return badRequest("%v; send JSON such as %s", err, example)
 	}
 	return nil
@@ -40,7 +38,7 @@ const maxListBytes = 1 << 20
 
 // decodeStrictly decodes one JSON value. It rejects unknown and repeated members, and what would lose characters.
 func decodeStrictly(text []byte, into any) error {
-	if err := cmp.Or(charset.CheckJSON(text), charset.CheckMembersWithin(text, into, maxListBytes)); err != nil {
+	if err := cmp.Or(strictjson.CheckCharacters(text), strictjson.CheckMembersWithin(text, into, maxListBytes)); err != nil {
 		return err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))

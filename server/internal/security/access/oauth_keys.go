@@ -19,6 +19,7 @@ import (
 
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/redact"
+	"github.com/stela-db/stela/internal/strictjson"
 )
 
 const (
@@ -213,7 +214,11 @@ func parseKeys(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := charset.UnmarshalJSON(text, &set); err != nil {
+	text, err := charset.Decode(text)
+	if err == nil {
+		err = strictjson.Unmarshal(text, &set)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if len(set.Keys) > maxKeys {

@@ -1,4 +1,4 @@
-package charset
+package strictjson
 
 import (
 	"encoding/json"
