@@ -44,6 +44,25 @@ func implicitMessages(parent *messageProto) map[string]*messageProto {
 	return implicit
 }
 
+// capitalizeEntries gives the entries of a message's maps the compiler's names. Confluent's Java client has other capitals
+// in the schema of a DynamicMessage, such as labelsEntry.
+func capitalizeEntries(parent *messageProto) {
+	implicit := implicitMessages(parent)
+	for _, field := range parent.GetField() {
+		old := shortName(field.GetTypeName())
+		if !implicit[old].GetOptions().GetMapEntry() {
+			continue
+		}
+		var name strings.Builder
+		for word := range strings.FieldsFuncSeq(field.GetName()+"_entry", func(r rune) bool { return r == '_' }) {
+			name.WriteString(strings.ToUpper(word[:1]) + word[1:])
+		}
+		if strings.EqualFold(name.String(), old) {
+			implicit[old].Name, field.TypeName = new(name.String()), new(strings.TrimSuffix(field.GetTypeName(), old)+name.String())
+		}
+	}
+}
+
 // withoutSpacers returns a message's nested messages, with each implicit one at the index of its spacer.
 func withoutSpacers(parent *messageProto) []*messageProto {
 	implicit, list := implicitMessages(parent), slices.Clone(parent.GetNestedType())
@@ -113,7 +132,7 @@ func digestOf(indexes []int) uint64 {
 	return digest.Sum64()
 }
 
-// file returns the portable text. It also removes the spacers from the linked file.
+// file returns the portable text. It also removes the spacers from the linked file, and capitalizes its entries.
 func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
 	var edits []edit
 	for i, message := range linked.GetMessageType() {
@@ -124,6 +143,8 @@ func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
 
 // message returns the edit that gives a declared message its portable text.
 func (x *indexer) message(linked, unlinked *messageProto) edit {
+	fields, spelled := x.restoreMaps(unlinked, implicitMessages(linked)) // It needs the names that the text has.
+	capitalizeEntries(linked)
 	implicit, order := implicitMessages(linked), withoutSpacers(linked)
 	indexes := make(map[*messageProto]int, len(order))
 	for i, nested := range order {
@@ -155,7 +176,6 @@ func (x *indexer) message(linked, unlinked *messageProto) edit {
 	}
 	linked.NestedType = order
 	node := x.parsed.MessageNode(unlinked).(*ast.MessageNode)
-	fields, spelled := x.restoreMaps(unlinked, implicit)
 	if mustMove || len(fields) > 0 {
 		edits = append(x.moveUp(node, append(edits, spelled...), texts[:needed]), fields...)
 		slices.SortStableFunc(edits, func(a, b edit) int { return cmp.Compare(a.from, b.from) })

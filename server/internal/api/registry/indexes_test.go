@@ -167,6 +167,34 @@ func TestJavaRegistersAClassInATextThatGoParses(t *testing.T) {
 	)
 }
 
+// A DynamicMessage of Confluent's Java client has the entries of its maps last, and names them with other capitals than protoc.
+func TestJavaFindsTheSchemaOfADynamicMessage(t *testing.T) {
+	for field, entry := range map[string]string{"labels": "labelsEntry", "byName": "byNameEntry", "by_URL": "ByUrlEntry", "by_name": "ByNameEntry"} {
+		const start = `syntax = "proto3"; message E { `
+		dynamic := func(messages string) string {
+			return with(start+"repeated "+entry+" "+field+" = 1; "+messages+" message "+entry+
+				" { option map_entry = true; string key = 1; string value = 2; } }", protobuf)
+		}
+		labels := "map<string, string> " + field + " = 1;"
+		newNode(t, &memoryLog{}).run(
+			step{"POST /subjects/file/versions", with(start+labels+" }", protobuf), `"version":1,`},
+			step{"POST /subjects/file" + fromJava, dynamic(""), `"version":1,`},
+			step{"POST /subjects/file/versions" + fromJava, dynamic(""), `"version":1,`},
+			step{"POST /subjects/new/versions" + fromJava, dynamic("message Paid {}"), `"version":1,`},
+			step{"POST /subjects/new/versions" + fromJava, dynamic("message Paid {}"), `"version":1,`},
+			step{"GET /subjects/new/versions/1/schema", "", "message Paid {} " + labels},
+		)
+	}
+	// A program writes a message that it has read, so its schema has the spacers.
+	read := with(`syntax = "proto3"; message E { repeated labelsEntry labels = 1; message LabelsEntry_ {} message Paid {}
+		message labelsEntry { option map_entry = true; string key = 1; string value = 2; } }`, protobuf)
+	newNode(t, &memoryLog{}).run(
+		step{"POST /subjects/in/versions" + fromJava, with(eventsClass, protobuf), `"id":1,`},
+		step{"POST /subjects/in" + fromJava, read, `"id":1,`},
+		step{"POST /subjects/out/versions" + fromJava, read, `"id":1,`},
+	)
+}
+
 func TestJavaClarifiesAFileInATextThatGoParses(t *testing.T) {
 	newNode(t, &memoryLog{}).run(
 		step{"POST /subjects/s/versions", with(eventsFile, protobuf), `"version":1,`},
