@@ -22,6 +22,14 @@ test('an empty cluster shows how to start', async (t) => {
   await tab.sees('No such page');
 });
 
+test('the icon stays where it is after a navigation from /console', async (t) => {
+  const tab = await open(t, admin);
+  await tab.page.goto('console');
+  await tab.follow('Topics');
+  const icon = await tab.page.locator('link[rel=icon]').getAttribute('href');
+  assert.equal(new URL(icon ?? '', tab.page.url()).href, `${tab.site}/console/assets/icon.svg`);
+});
+
 test('a topic is created, configured, extended and deleted, and the audit log has it', async (t) => {
   const tab = await open(t, admin);
   await tab.follow('Topics');

@@ -43,7 +43,8 @@ const main = h('main', { id: 'main', tabindex: -1 });
 const menu = h('nav', { 'aria-label': 'Sections' });
 const account = h('div', { class: 'account' });
 const theme = themeButton();
-const brand = h('a', { class: 'brand', href: root }, h('img', { src: `${root}/assets/icon.svg`, alt: '', width: 26, height: 26 }), 'Stela');
+const icon = `${root}/assets/icon.svg`;
+const brand = h('a', { class: 'brand', href: root }, h('img', { src: icon, alt: '', width: 26, height: 26 }), 'Stela');
 const frame = h('div', { class: 'frame' }, button('Skip to content', () => main.focus()), h('aside', {}, brand, menu, account), main);
 
 let visit = new AbortController();
@@ -156,5 +157,7 @@ document.addEventListener('keydown', (event) => {
 addEventListener('navigated', (event) => void open(/** @type {CustomEvent} */ (event).detail));
 addEventListener('popstate', () => void open());
 addEventListener('loggedout', () => showLogin());
+// Browsers resolve the page's relative link again after each navigation, which leads from /console to /console/topics.
+document.querySelector('link[rel=icon]')?.setAttribute('href', icon);
 show(document.body);
 void open();
