@@ -16,6 +16,19 @@ func TestMoveNeedsATimeThatSorts(t *testing.T) {
 	}
 }
 
+func TestMoveTakesTheDurationsOfOtherFlags(t *testing.T) {
+	for text, want := range map[string]time.Duration{"now": 0, "+2h30m": 150 * time.Minute, "+2d": 48 * time.Hour, "+1w": 168 * time.Hour} {
+		if got, err := parseTime(text, epoch); err != nil || !got.Equal(epoch.Add(want)) {
+			t.Errorf("%s is read as %v: %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"2d", "-2d", "+2", "+-2d", "+1mo"} {
+		if got, err := parseTime(text, epoch); err == nil {
+			t.Errorf("%s is read as %v", text, got)
+		}
+	}
+}
+
 func TestStepDecidesOnTheCurrentState(t *testing.T) {
 	tx, name := state.NewScratch().Begin(), namesOf(Timers, "t")[0]
 	apply(tx, "s", outbox.Change{Op: outbox.Start, Effect: "t", Key: "k", Due: new(epoch.In(time.FixedZone("", 3600)))})

@@ -7,6 +7,8 @@ import (
 	"os/user"
 	"strings"
 	"time"
+
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // AddFlags declares the flags of a list.
@@ -55,12 +57,12 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	if text == "now" {
 		text = "+0s"
 	}
-	if d, err := time.ParseDuration(text); err == nil && strings.HasPrefix(text, "+") {
+	if d, err := parse.Duration(text); err == nil && strings.HasPrefix(text, "+") {
 		return now.Add(d).UTC(), nil
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return t, errors.New("--to needs now, a duration from now such as +2h30m, or a time such as 2030-01-31T09:00:00Z")
+		return t, errors.New("--to needs now, a duration from now such as +2h30m or +2d, or a time such as 2030-01-31T09:00:00Z")
 	}
 	return t, nil
 }
