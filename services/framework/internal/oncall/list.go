@@ -126,20 +126,17 @@ func (q *query) scanCalls(tx *state.Tx, name Name, yield func(Item) bool) {
 		}
 	}
 	if q.Stream == "" && !after.IsLate {
-		for stream, head := range outbox.Queues(tx, name.Effect, after.Stream) {
-			if !q.skips(tx, stream, &head) && !queue(stream, head.First) {
+		queues := outbox.NotedQueues // All other states are those of notes, which few calls have.
+		if q.State == "" || q.State == pending || q.State == started {
+			queues = outbox.Queues
+		}
+		for stream, head := range queues(tx, name.Effect, after.Stream) {
+			if !queue(stream, head.First) {
 				return
 			}
 		}
 	}
 	q.scanLate(tx, name, yield)
-}
-
-// skips reports whether a queue has only one call, and that lacks the note which the filter's state needs. Most queues
-// are like that, and a search for failing calls need not read their requests.
-func (q *query) skips(tx *state.Tx, stream string, head *outbox.Queue) bool {
-	needsNote := q.State != "" && q.State != pending && q.State != started
-	return needsNote && head.Length == 1 && outbox.ProgressOf(tx, stream, head.First).Note == nil
 }
 
 // scanLate yields the responses to cancelled calls whose handler fails. They are rare, so it reads all of them.

@@ -135,21 +135,34 @@ func BenchmarkPageOfTimers(b *testing.B) {
 }
 
 func TestPageOfCallsInAState(t *testing.T) {
-	tx := state.NewScratch().Begin()
+	database := open(t, state.Config{FS: state.MemoryFS(), Dir: "d"})
+	tx := database.Begin()
 	for _, key := range []string{"a1", "b1", "c1", "c2", "d1"} {
 		apply(tx, key[:1], outbox.Change{Op: outbox.Start, Effect: "x", Key: key})
 	}
+	apply(tx, "a", outbox.Change{Op: outbox.Start, Effect: "y", Key: "a2"}, (&outbox.Note{Effect: "y", Key: "a2", State: outbox.Failing}).Change())
 	for key, noted := range map[string]outbox.State{"b1": outbox.Failing, "c2": outbox.Failing, "d1": outbox.GivenUp} {
 		apply(tx, key[:1], (&outbox.Note{Effect: "x", Key: key, State: noted}).Change())
 	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	tx = database.Begin()
+	defer tx.Discard()
 	all := []string{"a1", "b1", "c1", "c2", "d1"}
 	for filter, want := range map[string][]string{"": all, pending: all, started: {"a1", "c1"}, "failing": {"b1", "c2", "d1"}, "given-up": {"d1"}} {
 		var got []string
-		for _, it := range (&query{State: filter, Limit: 9, names: namesOf(Calls, "x"), now: epoch}).page([]Source{{Tx: tx}}).Items {
-			got = append(got, it.Key)
+		q := query{State: filter, Limit: 1, names: namesOf(Calls, "x"), now: epoch}
+		for isFirst := true; isFirst || q.After != ""; isFirst = false {
+			q.after, _ = q.start(Calls) // It is the end of a page.
+			page := q.page([]Source{{Tx: tx}})
+			for _, it := range page.Items {
+				got = append(got, it.Key)
+			}
+			q.After = page.Next
 		}
-		if !slices.Equal(got, want) {
-			t.Errorf("the state %q selects %v, not %v", filter, got, want)
+		if !slices.Equal(got, want) || tx.Err() != nil {
+			t.Errorf("the state %q selects %v, not %v: %v", filter, got, want, tx.Err())
 		}
 	}
 }

@@ -93,6 +93,17 @@ func ProgressOf(tx *state.Tx, stream, key string) Progress {
 	return p
 }
 
+// NotedQueues is Queues for the streams in which a pending call or timer has a note. It fails in a transaction that has written.
+func NotedQueues(tx *state.Tx, effect, after string) iter.Seq2[string, Queue] {
+	return func(yield func(string, Queue) bool) {
+		for key := range queues.KeysWith(tx, state.Range{Prefix: []string{effect}, After: []string{after}}, progress, progressPart, `"note":`) {
+			if queue, _ := QueueOf(tx, effect, key[1]); !yield(key[1], queue) {
+				return
+			}
+		}
+	}
+}
+
 // NoteOf returns the newest note of a call that is pending, or whose response has outlasted its cancellation.
 // It returns the zero Note if there is none.
 func NoteOf(tx *state.Tx, effect, stream, key string) Note {
