@@ -31,11 +31,15 @@ const (
 	xerialHeaderBytes = 16
 	firstGrowth       = 4 << 10
 	usualRatio        = 6
+
+	// maxPooledCopy keeps a rare huge batch from occupying memory for as long as small ones are read.
+	maxPooledCopy = 4 << 20
 )
 
 // Codecs compresses and decompresses the records of batches (see compression.go). It pools codec state. The zero value is
 // ready to use, from any goroutine.
 type Codecs struct {
+	copies      sync.Pool // of BorrowRecords
 	gzipReaders sync.Pool
 	gzipWriters [gzip.BestCompression + 1]sync.Pool // by level; 0 is the default
 	lz4Readers  sync.Pool

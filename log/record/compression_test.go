@@ -83,6 +83,65 @@ func TestRecompress(t *testing.T) {
 	}
 }
 
+// The outer loop's records must survive the inner loop, and those of Records must survive both.
+func TestBorrowedRecordsShareNoMemoryInUse(t *testing.T) {
+	var codecs Codecs
+	for _, codec := range allCodecs {
+		batchOf := func(value string) Batch {
+			builder := NewBuilder()
+			builder.Codec = codec
+			builder.Add(1000, nil, []byte(value), nil)
+			builder.Add(1000, nil, []byte(value), nil)
+			b, err := builder.AppendBatch(nil, &codecs)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return b
+		}
+		outer, inner := strings.Repeat("o", 500), strings.Repeat("i", 300)
+		outerBatch, innerBatch := batchOf(outer), batchOf(inner)
+		var kept Record
+		for r := range codecs.Records(outerBatch, 1<<20) {
+			kept = r
+		}
+		read := 0
+		for range 10 {
+			for o, outerErr := range codecs.BorrowRecords(outerBatch, 1<<20) {
+				for i, innerErr := range codecs.BorrowRecords(innerBatch, 1<<20) {
+					if read++; outerErr != nil || innerErr != nil || string(o.Value) != outer || string(i.Value) != inner || string(kept.Value) != outer {
+						t.Fatalf("%s: read %.9q and %.9q, and kept %.9q: %v, %v", codec, o.Value, i.Value, kept.Value, outerErr, innerErr)
+					}
+				}
+			}
+		}
+		if read != 40 {
+			t.Errorf("%s: read %d pairs of records", codec, read)
+		}
+	}
+}
+
+// A pool may drop what it gets, and does so at random under the race detector, so one reuse in many attempts counts.
+func TestBorrowedRecordsReuseTheirCopy(t *testing.T) {
+	var codecs Codecs
+	builder := NewBuilder()
+	builder.Codec = CodecSnappy
+	builder.Add(1000, nil, make([]byte, 500), nil)
+	b, err := builder.AppendBatch(nil, &codecs)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const attempts = 100
+	copies := map[*byte]bool{}
+	for range attempts {
+		for r := range codecs.BorrowRecords(b, 1<<20) {
+			copies[&r.Value[0]] = true
+		}
+	}
+	if len(copies) == attempts {
+		t.Error("each loop has allocated its own copy")
+	}
+}
+
 func recordsOf(t *testing.T, b Batch) []Record {
 	t.Helper()
 	var all []Record

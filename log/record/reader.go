@@ -71,7 +71,10 @@ type Reader struct {
 }
 
 // Read initializes r with the records of b, decompressing at most limit bytes. Its error wraps ErrCorrupt or ErrTooLarge.
-func (c *Codecs) Read(r *Reader, b Batch, limit int) error {
+func (c *Codecs) Read(r *Reader, b Batch, limit int) error { return c.read(r, b, limit, nil) }
+
+// read decompresses into buffer if that is large enough.
+func (c *Codecs) read(r *Reader, b Batch, limit int, buffer []byte) error {
 	data := b.Records()
 	*r = Reader{Record: Record{OffsetDelta: -1, Headers: r.Record.Headers[:0]}, count: b.RecordCount(), lastOffsetDelta: b.LastOffsetDelta()}
 	if r.count < 0 || r.count > MaxRecordCount {
@@ -79,7 +82,7 @@ func (c *Codecs) Read(r *Reader, b Batch, limit int) error {
 	}
 	if codec := b.Codec(); codec != CodecNone {
 		var err error
-		if data, err = c.Decompress(nil, codec, data, limit); err != nil {
+		if data, err = c.Decompress(buffer[:0], codec, data, limit); err != nil {
 			return err
 		}
 	} else if len(data) > limit {
@@ -126,11 +129,28 @@ func (r *Reader) Err() error { return r.err }
 // It checks that all lengths and counts are valid, that offset deltas ascend up to LastOffsetDelta, and that
 // the batch holds exactly as many records as its header declares, at most MaxRecordCount.
 func (c *Codecs) Records(b Batch, limit int) iter.Seq2[Record, error] {
+	return c.records(b, limit, false)
+}
+
+// BorrowRecords is Records for a caller that keeps no bytes beyond its loop. Later calls reuse the decompressed copy,
+// because allocating it takes as long as decompressing snappy.
+func (c *Codecs) BorrowRecords(b Batch, limit int) iter.Seq2[Record, error] {
+	return c.records(b, limit, b.Codec() != CodecNone)
+}
+
+func (c *Codecs) records(b Batch, limit int, reusesCopy bool) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		var r Reader
-		if err := c.Read(&r, b, limit); err != nil {
+		var buffer []byte
+		if reusesCopy {
+			buffer, _ = c.copies.Get().([]byte)
+		}
+		if err := c.read(&r, b, limit, buffer); err != nil {
 			yield(Record{}, err)
 			return
+		}
+		if reusesCopy && cap(r.buf) <= maxPooledCopy {
+			defer c.copies.Put(r.buf) //nolint:staticcheck // The slice's header is small beside its bytes.
 		}
 		for r.Next() {
 			if !yield(r.Record, nil) {

@@ -30,6 +30,7 @@ type lane struct {
 	scannedBytes  int
 	inTimeAt      int // scannedBytes when the deadline was last seen to lie ahead
 	matchBytes    int
+	keepBytes     int     // how much more of its matches the lane may keep
 	width         int64   // of the next window of a backward scan
 	matches       []match // in the direction of the read
 	taken         int     // how many of the matches are in the page
@@ -41,7 +42,8 @@ type match struct {
 	offset    record.Offset
 	timestamp int64
 	cost      int
-	place     int // in the page
+	place     int                 // in the page
+	kept      *subscription.Event // a copy, or nil
 }
 
 // remaining returns the number of offsets beyond a position, in the direction of the read.
@@ -85,7 +87,11 @@ func (l *lane) examine(e *subscription.Event, matches []match) []match {
 		}
 		return matches
 	}
-	return append(matches, match{offset: e.Offset, timestamp: e.Timestamp, cost: costOf(l.request.clipped(e))})
+	m := match{offset: e.Offset, timestamp: e.Timestamp, cost: costOf(l.request.clipped(e))}
+	if l.keepBytes -= costOf(e); l.keepBytes >= 0 {
+		m.kept = new(e.Clone())
+	}
+	return append(matches, m)
 }
 
 // scan looks for a number of further matches within about share bytes, and stops early once they fill a
@@ -153,25 +159,29 @@ func (l *lane) scanBackward(ctx context.Context, share int, isDone func() bool) 
 // load copies the matches that were taken to their places. One that is gone gets the offset -1.
 func (l *lane) load(ctx context.Context, page []Record) error {
 	taken := slices.Clone(l.matches[:l.taken])
-	if len(taken) == 0 {
-		return nil
-	}
 	if l.request.Backward {
 		slices.Reverse(taken)
 	}
+	wanted := make([]match, 0, len(taken))
 	for _, m := range taken {
-		page[m.place].Offset = -1
+		if m.kept != nil {
+			page[m.place] = l.request.CopyOf(m.kept)
+		} else {
+			page[m.place].Offset, wanted = -1, append(wanted, m)
+		}
 	}
-	wanted := taken
-	err := l.topic.Scan(ctx, l.partition, taken[0].offset, taken[len(taken)-1].offset+1, func(e *subscription.Event) bool {
-		for len(wanted) > 0 && wanted[0].offset < e.Offset {
-			wanted = wanted[1:]
-		}
-		if len(wanted) > 0 && wanted[0].offset == e.Offset {
-			page[wanted[0].place] = l.request.CopyOf(e)
-		}
-		return true
-	})
+	var err error
+	if len(wanted) > 0 {
+		err = l.topic.Scan(ctx, l.partition, wanted[0].offset, wanted[len(wanted)-1].offset+1, func(e *subscription.Event) bool {
+			for len(wanted) > 0 && wanted[0].offset < e.Offset {
+				wanted = wanted[1:]
+			}
+			if len(wanted) > 0 && wanted[0].offset == e.Offset {
+				page[wanted[0].place] = l.request.CopyOf(e)
+			}
+			return true
+		})
+	}
 	for _, m := range taken {
 		if r := &page[m.place]; r.Transactional && err == nil {
 			r.Outcome, err = l.topic.Outcome(l.partition, r.Producer, r.Offset)

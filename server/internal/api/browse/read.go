@@ -63,7 +63,8 @@ type Page struct {
 // have to withhold its first match until it had searched all other partitions.
 //
 // It notes only where the matches are, and reads those of the page again. Keeping them would take a
-// page of memory for each partition.
+// page of memory for each partition. A search keeps each partition's share of a page, because its matches may be far
+// apart, and it would read all between them twice.
 func Read(ctx context.Context, topic Topic, request Request) (Page, error) {
 	lanes, err := openLanes(topic, &request)
 	if err != nil {
@@ -119,7 +120,9 @@ func openLanes(topic Topic, request *Request) ([]*lane, error) {
 		if l.from = max(record.Offset(offset), l.start); request.Backward {
 			l.from = min(l.from, l.end)
 		}
-		l.scanned, lanes[i] = l.from, l
+		if l.scanned, lanes[i] = l.from, l; request.Filter != nil {
+			l.keepBytes = request.Bytes / len(lanes)
+		}
 	}
 	return lanes, nil
 }

@@ -144,6 +144,21 @@ func TestPagingReadsLittleInVain(t *testing.T) {
 	}
 }
 
+func TestSearchReadsTheRecordsBetweenItsMatchesOnce(t *testing.T) {
+	const records, size, every = 100, 1000, 33
+	topic := newFakeTopic(2)
+	for at := range int64(records) {
+		topic.add(int(at%2), at, make([]byte, size))
+	}
+	request := browse.Request{
+		Filter:  func(e *subscription.Event) bool { return e.Timestamp%every == 0 },
+		Records: records, Bytes: 8 * size, ScanBytes: 1 << 20, Deadline: time.Now().Add(time.Hour),
+	}
+	if got := topic.readAll(t, request); !slices.Equal(got, []int64{0, 33, 66, 99}) || topic.visited != records*size {
+		t.Errorf("read %d bytes to find %v", topic.visited, got)
+	}
+}
+
 func TestSearchCountsEachUnparsedRecordOnce(t *testing.T) {
 	values := [][]byte{[]byte(`{"a":1}`), []byte(`{"a":2}`), nil, []byte(`{"a":1,"b":NaN}`), make([]byte, 300_000)}
 	const firstInvalid = 3

@@ -173,7 +173,7 @@ func (t *pageTopic) scan(ctx context.Context, p *partitionState, partition int32
 			return true, nil
 		}
 		e.Transactional, e.Producer, e.LogAppendTime = batch.IsTransactional(), batch.ProducerID(), batch.IsLogAppendTime()
-		for rec, err := range t.broker.decompressor.records(batch) {
+		for rec, err := range t.broker.decompressor.borrowRecords(batch) {
 			if err != nil {
 				return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 			}

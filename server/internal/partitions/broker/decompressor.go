@@ -16,13 +16,22 @@ type decompressor struct {
 
 // records yields the records of a batch, as Codecs.Records does.
 func (d *decompressor) records(batch record.Batch) iter.Seq2[record.Record, error] {
+	return d.inTurn(batch, d.codecs.Records(batch, d.limit))
+}
+
+// borrowRecords is records for a caller that keeps no bytes beyond its loop.
+func (d *decompressor) borrowRecords(batch record.Batch) iter.Seq2[record.Record, error] {
+	return d.inTurn(batch, d.codecs.BorrowRecords(batch, d.limit))
+}
+
+func (d *decompressor) inTurn(batch record.Batch, records iter.Seq2[record.Record, error]) iter.Seq2[record.Record, error] {
 	if batch.Codec() == record.CodecNone {
-		return d.codecs.Records(batch, d.limit)
+		return records
 	}
 	return func(yield func(record.Record, error) bool) {
 		d.semaphore <- struct{}{}
 		defer func() { <-d.semaphore }()
-		d.codecs.Records(batch, d.limit)(yield)
+		records(yield)
 	}
 }
 
