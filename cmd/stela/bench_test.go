@@ -38,7 +38,7 @@ func TestBenchSmoke(t *testing.T) {
 		t.Errorf("the log wrote %v bytes per byte", written)
 	}
 	page := filepath.Join(folder, "RESULTS.md")
-	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
+	mustStela(t, "", "bench", "report", "--out", folder) // Quick results stay out of bench/RESULTS.md.
 	text, err := os.ReadFile(page)
 	if err != nil || !strings.Contains(string(text), "QUICK RUN") || !strings.Contains(string(text), "| stela |") {
 		t.Errorf("the page: %v\n%s", err, text)
