@@ -45,9 +45,13 @@ func implicitMessages(parent *messageProto) map[string]*messageProto {
 }
 
 // capitalizeEntries gives the entries of a message's maps the compiler's names. Confluent's Java client has other capitals
-// in the schema of a DynamicMessage, such as labelsEntry.
+// in the schema of a DynamicMessage, such as labelsEntry. It also moves the entries last, so beside nested messages that
+// schema must stay another one: Go would take it for the layout of its own file.
 func capitalizeEntries(parent *messageProto) {
 	implicit := implicitMessages(parent)
+	if len(implicit) < len(parent.GetNestedType()) {
+		return
+	}
 	for _, field := range parent.GetField() {
 		old := shortName(field.GetTypeName())
 		if !implicit[old].GetOptions().GetMapEntry() {

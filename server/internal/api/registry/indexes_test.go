@@ -169,29 +169,24 @@ func TestJavaRegistersAClassInATextThatGoParses(t *testing.T) {
 
 // A DynamicMessage of Confluent's Java client has the entries of its maps last, and names them with other capitals than protoc.
 func TestJavaFindsTheSchemaOfADynamicMessage(t *testing.T) {
+	const start = `syntax = "proto3"; message E { `
+	dynamic := func(field, entry, messages string) string {
+		return with(start+"repeated "+entry+" "+field+" = 1; "+messages+" message "+entry+
+			" { option map_entry = true; string key = 1; string value = 2; } }", protobuf)
+	}
 	for field, entry := range map[string]string{"labels": "labelsEntry", "byName": "byNameEntry", "by_URL": "ByUrlEntry", "by_name": "ByNameEntry"} {
-		const start = `syntax = "proto3"; message E { `
-		dynamic := func(messages string) string {
-			return with(start+"repeated "+entry+" "+field+" = 1; "+messages+" message "+entry+
-				" { option map_entry = true; string key = 1; string value = 2; } }", protobuf)
-		}
-		labels := "map<string, string> " + field + " = 1;"
+		declaration, printed := "map<string, string> "+field+" = 1;", dynamic(field, entry, "")
 		newNode(t, &memoryLog{}).run(
-			step{"POST /subjects/file/versions", with(start+labels+" }", protobuf), `"version":1,`},
-			step{"POST /subjects/file" + fromJava, dynamic(""), `"version":1,`},
-			step{"POST /subjects/file/versions" + fromJava, dynamic(""), `"version":1,`},
-			step{"POST /subjects/new/versions" + fromJava, dynamic("message Paid {}"), `"version":1,`},
-			step{"POST /subjects/new/versions" + fromJava, dynamic("message Paid {}"), `"version":1,`},
-			step{"GET /subjects/new/versions/1/schema", "", "message Paid {} " + labels},
+			step{"POST /subjects/new/versions" + fromJava, printed, declaration},
+			step{"POST /subjects/file/versions", with(start+declaration+" }", protobuf), `"id":1,`},
+			step{"POST /subjects/file" + fromJava, printed, `"version":1,`},
+			step{"POST /subjects/file/versions" + fromJava, printed, `"version":1,`},
 		)
 	}
-	// A program writes a message that it has read, so its schema has the spacers.
-	read := with(`syntax = "proto3"; message E { repeated labelsEntry labels = 1; message LabelsEntry_ {} message Paid {}
-		message labelsEntry { option map_entry = true; string key = 1; string value = 2; } }`, protobuf)
+	// Go counts the map first, so it must not get a version that has it last.
 	newNode(t, &memoryLog{}).run(
-		step{"POST /subjects/in/versions" + fromJava, with(eventsClass, protobuf), `"id":1,`},
-		step{"POST /subjects/in" + fromJava, read, `"id":1,`},
-		step{"POST /subjects/out/versions" + fromJava, read, `"id":1,`},
+		step{"POST /subjects/s/versions" + fromJava, dynamic("labels", "labelsEntry", "message Paid {}"), `"version":1,`},
+		step{"POST /subjects/s/versions" + fromGo, with(eventsFile, protobuf), `"version":2,`},
 	)
 }
 
