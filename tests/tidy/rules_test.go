@@ -182,6 +182,7 @@ var homes = map[string][]string{
 	"github.com/hamba/avro/v2":        {"tests/serializers"},
 	"github.com/twmb/franz-go/pkg/sr": {"tests/serializers"},
 
+	"github.com/magiconair/properties":           {"cmd/internal/scripts"},
 	"github.com/pavlo-v-chernykh/keystore-go/v4": {"cmd/internal/scripts"},
 	"github.com/santhosh-tekuri/jsonschema/v6":   {"internal/schemas/evolution"},
 	"github.com/youmark/pkcs8":                   {"cmd/internal/scripts"},

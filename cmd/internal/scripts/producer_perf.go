@@ -173,8 +173,8 @@ func (c *call) payloads() (func(int64) []byte, error) {
 			return nil, command.Usagef("%s is empty; give a file with values", c.text("payload-file"))
 		}
 		delimiter, err := unescape(cmp.Or(c.text("payload-delimiter"), `\n`))
-		if err != nil {
-			return nil, err
+		if err != nil || delimiter == "" {
+			return nil, command.Usagef(`--payload-delimiter has an incomplete escape; write a backslash as \\`)
 		}
 		values := bytes.Split(bytes.TrimSuffix(text, []byte(delimiter)), []byte(delimiter))
 		return func(int64) []byte { return values[rand.IntN(len(values))] }, nil

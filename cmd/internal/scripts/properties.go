@@ -1,12 +1,12 @@
 package scripts
 
 import (
-	"fmt"
+	"encoding/json"
 	"maps"
 	"regexp"
-	"strconv"
 	"strings"
-	"unicode/utf16"
+
+	javaprops "github.com/magiconair/properties"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/charset"
@@ -74,89 +74,45 @@ func parseKcat(text string) (p properties, numbers map[string]int, ok bool) {
 	return p, numbers, ok
 }
 
-// parseJava is parse for Java's syntax. A line that ends in a backslash goes on in the next one.
+// javaEntry matches a comment, or a setting with the lines that backslashes join to it.
+var javaEntry = regexp.MustCompile(`(?s)[#!][^\n]*|(?:\\.|[^\\\s])(?:\\.|[^\\\n])*`)
+
+// javaEscape matches a joined line, the two halves of a character such as an emoji, or any other escape.
+var javaEscape = regexp.MustCompile(`\\\n[ \t\f]*|(?i)\\ud[89ab]..\\ud[c-f]..|\\.`)
+
+// parseJava is parse for Java's syntax. The library gets one setting at a time, because it does not tell their lines.
 func (p properties) parseJava(text string) (map[string]int, error) {
-	lines, numbers := strings.Split(text, "\n"), map[string]int{}
-	for i := 0; i < len(lines); i++ {
-		line := strings.TrimLeft(lines[i], " \t\f")
-		if line == "" || line[0] == '#' || line[0] == '!' {
+	numbers, loader := map[string]int{}, javaprops.Loader{Encoding: javaprops.UTF8, DisableExpansion: true}
+	for _, at := range javaEntry.FindAllStringIndex(text, -1) {
+		number, entry := strings.Count(text[:at[0]], "\n")+1, javaEscape.ReplaceAllStringFunc(text[at[0]:at[1]], resolveEscape)
+		if strings.IndexAny(entry, "=:") == 0 { // Java accepts a setting without a name, such as a row of equals signs.
 			continue
 		}
-		number := i + 1
-		for continues(line) {
-			line = line[:len(line)-1]
-			if i++; i == len(lines) {
-				break
-			}
-			line += strings.TrimLeft(lines[i], " \t\f")
+		loaded, err := loader.LoadBytes([]byte(entry))
+		if err != nil { // The library's errors may quote a password.
+			return nil, command.Usagef(`line %d: \u needs four digits; write a backslash as \\`, number)
 		}
-		name, value := splitProperty(line)
-		name, err := unescape(name)
-		if err == nil {
-			p[name], err = unescape(value)
+		for name, value := range loaded.Map() {
+			p[name], numbers[name] = value, number
 		}
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w", number, err)
-		}
-		numbers[name] = number
 	}
 	return numbers, nil
 }
 
-// continues reports whether a line ends in a backslash that is not escaped.
-func continues(line string) bool {
-	return (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1
+// resolveEscape replaces the escapes that the library misreads: a line break outside a value, and a surrogate pair.
+func resolveEscape(escape string) string {
+	switch {
+	case escape[1] == '\n':
+		return ""
+	case len(escape) == len(`\ud83d\ude00`):
+		_ = json.Unmarshal([]byte(`"`+escape+`"`), &escape) // The library rejects an escape that stays.
+	}
+	return escape
 }
 
-// splitProperty splits a line at the first =, : or space that is not escaped.
-func splitProperty(line string) (name, value string) {
-	end := 0
-	for end < len(line) && !strings.ContainsRune("=: \t\f", rune(line[end])) {
-		if line[end] == '\\' {
-			end++
-		}
-		end++
-	}
-	end = min(end, len(line))
-	value = strings.TrimLeft(line[end:], " \t\f")
-	if value != "" && (value[0] == '=' || value[0] == ':') {
-		value = strings.TrimLeft(value[1:], " \t\f")
-	}
-	return line[:end], value
-}
-
+// unescape resolves Java's escapes in a text. The dot keeps spaces at its start.
 func unescape(text string) (string, error) {
-	var out strings.Builder
-	for i := 0; i < len(text); i++ {
-		if text[i] != '\\' || i+1 == len(text) {
-			out.WriteByte(text[i])
-			continue
-		}
-		i++
-		switch c := text[i]; c {
-		case 't':
-			out.WriteByte('\t')
-		case 'n':
-			out.WriteByte('\n')
-		case 'r':
-			out.WriteByte('\r')
-		case 'f':
-			out.WriteByte('\f')
-		case 'u':
-			code, err := strconv.ParseUint(text[i+1:min(i+5, len(text))], 16, 16)
-			if err != nil || i+4 >= len(text) { // The text may be a password, so the error does not quote it.
-				return "", command.Usagef(`\u needs four digits; write a backslash as \\`)
-			}
-			i += 4
-			r := rune(code)
-			if rest := text[i+1:]; utf16.IsSurrogate(r) && len(rest) >= 6 && strings.HasPrefix(rest, `\u`) { // Java writes an emoji as a pair.
-				low, _ := strconv.ParseUint(rest[2:6], 16, 16)
-				r, i = utf16.DecodeRune(r, rune(low)), i+6
-			}
-			out.WriteRune(r)
-		default:
-			out.WriteByte(c)
-		}
-	}
-	return out.String(), nil
+	p := properties{}
+	_, err := p.parseJava("text=." + strings.NewReplacer("\n", `\n`, "\r", `\r`).Replace(text))
+	return strings.TrimPrefix(p["text"], "."), err
 }

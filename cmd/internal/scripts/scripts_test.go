@@ -91,6 +91,33 @@ func TestProperties(t *testing.T) {
 	}
 }
 
+func TestJavaSyntax(t *testing.T) {
+	for text, want := range map[string]properties{
+		"a=${b}\nb=${HOME}${":         {"a": "${b}", "b": "${HOME}${"},
+		"na\\\n  me \\\n = v\\":       {"name": "v"},
+		"# ends in \\\na=1\\\n\nb=2":  {"a": "1", "b": "2"},
+		"=====\na=\\\n #1":            {"a": "#1"},
+		`a=\uD83D\uDE00\\ud83d\u00e9`: {"a": `😀\ud83dé`},
+	} {
+		got := properties{}
+		if _, err := got.parse(text); err != nil || !maps.Equal(got, want) {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+	_, err := properties{}.parse("a=\\\n1\npassword=hush\\user")
+	if err == nil || !strings.HasPrefix(err.Error(), "line 3: ") || strings.Contains(err.Error(), "hush") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestUnescape(t *testing.T) {
+	for text, want := range map[string]string{`\n`: "\n", "\r\n": "\r\n", " .": " .", `\|\u0001`: "|\x01"} {
+		if got, err := unescape(text); err != nil || got != want {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
 func TestSecurity(t *testing.T) {
 	login := `org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="a\"b;c";`
 	s, err := properties{"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "sasl.jaas.config": login}.security()
