@@ -18,6 +18,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/gateway"
@@ -141,10 +142,8 @@ func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOption
 			if !ok || problem.Status != http.StatusServiceUnavailable || look.Until == "" || time.Now().After(deadline) {
 				return err
 			}
-			select {
-			case <-ctx.Done():
+			if sleep.For(ctx, unavailableRetryInterval) != nil {
 				return err
-			case <-time.After(unavailableRetryInterval):
 			}
 		}
 	})

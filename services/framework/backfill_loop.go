@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -61,7 +62,7 @@ func (l *backfillLoop) run(ctx context.Context, t *term) {
 	defer l.swapTouched(nil)
 	defer l.counted.Store(false)
 	err := l.scan(ctx, t)
-	for backoff, scanned := time.Second, l.now(); err == nil && sleep(ctx, newStreamsPeriod) == nil; {
+	for backoff, scanned := time.Second, l.now(); err == nil && sleep.For(ctx, newStreamsPeriod) == nil; {
 		if l.failing.Load() > 0 && l.now().Sub(scanned).Abs() >= backoff {
 			err = l.scan(ctx, t)
 			backoff, scanned = min(2*backoff, maxBackfillBackoff), l.now()

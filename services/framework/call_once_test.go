@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // Each of these tests has a reason for which a call that has had its effect could be sent again.
@@ -33,7 +35,7 @@ func TestResponseOutlastsItsFailingHandler(t *testing.T) {
 }
 
 func TestResponseToACancelledCallOutlastsItsFailingHandler(t *testing.T) {
-	slow := func(ctx context.Context, _ string) (string, error) { return "ok", sleep(ctx, 2*time.Second) }
+	slow := func(ctx context.Context, _ string) (string, error) { return "ok", sleep.For(ctx, 2*time.Second) }
 	for _, cancelAfter := range []time.Duration{time.Second, 3 * time.Second} { // before and after the response
 		withDesk(t, func(g *desk) {
 			g.must(g.deploy(0, deskRelease[string]{send: slow, bug: buggy}.in(g), false))
@@ -63,7 +65,9 @@ func TestResponseWithoutJSONStaysInMemory(t *testing.T) {
 }
 
 func TestAttemptsInFlightFinish(t *testing.T) {
-	slow := deskRelease[string]{send: func(ctx context.Context, _ string) (string, error) { return "ok", sleep(ctx, 4500*time.Millisecond) }}
+	slow := deskRelease[string]{send: func(ctx context.Context, _ string) (string, error) {
+		return "ok", sleep.For(ctx, 4500*time.Millisecond)
+	}}
 	for name, change := range map[string]func(*desk){
 		"the instance is replaced": func(g *desk) { g.must(g.deploy(0, slow.in(g), true)) },
 		"another instance joins":   func(g *desk) { g.must(g.deploy(1, slow.in(g), false)) },

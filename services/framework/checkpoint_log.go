@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -45,8 +46,8 @@ func (l *sharedLog) open(ctx context.Context) error {
 		case ctx.Err() == nil && !client.IsUnknownTopic(err):
 			l.logger.Warn("checkpoints cannot be read yet", "service", l.definition.Name, "error", err)
 		}
-		if err := sleep(ctx, retryBackoff); err != nil {
-			return err
+		if sleep.For(ctx, retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -142,8 +143,8 @@ func (l *sharedLog) publish(ctx context.Context, entries []checkpoints.Entry) er
 // awaitPublished repeats publish until it succeeds or ctx ends.
 func (l *sharedLog) awaitPublished(ctx context.Context, entries []checkpoints.Entry) error {
 	for err := l.publish(ctx, entries); err != nil; err = l.publish(ctx, entries) {
-		if err := sleep(ctx, publishPeriod); err != nil {
-			return err
+		if sleep.For(ctx, publishPeriod) != nil {
+			return context.Cause(ctx)
 		}
 		l.logger.Warn("checkpoints cannot be written yet", "service", l.definition.Name, "error", err)
 	}

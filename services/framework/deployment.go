@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
@@ -104,8 +105,8 @@ func (d *deployment) admit(ctx context.Context, name string) (*admission, error)
 func (d *deployment) check(ctx context.Context) error {
 	program, results, err := d.survey.Compare(ctx)
 	for ; err != nil; program, results, err = d.survey.Compare(ctx) {
-		if stopped := sleep(ctx, 4*retryBackoff); stopped != nil {
-			return stopped
+		if sleep.For(ctx, 4*retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 		d.survey.Logger.Warn("the release cannot be checked yet", "error", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -114,7 +115,7 @@ func (c *club) collect(ctx context.Context, key string, bill clubBill) (bool, er
 	if isNew && crc32.ChecksumIEEE(fmt.Append(nil, bill))%5 == 0 {
 		return false, errors.New("the response was lost")
 	}
-	return true, sleep(ctx, 300*time.Millisecond)
+	return true, sleep.For(ctx, 300*time.Millisecond)
 }
 
 // failOn is the broken handler. It returns an error or panics, depending on the period.

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/framework/internal/servicecmd"
@@ -92,7 +93,7 @@ func (h *house) charge(ctx context.Context, key string, price int) (payment, err
 	}
 	h.keys[price][key] = true
 	h.mu.Unlock()
-	return payment{key}, sleep(ctx, time.Second)
+	return payment{key}, sleep.For(ctx, time.Second)
 }
 
 func (h *house) eventually(check func() error) {

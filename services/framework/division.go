@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/placement"
 )
@@ -60,7 +61,7 @@ func (d *division) isWhole() bool { return d == nil || d.obstacle.Load() != nil 
 // outwait gives up the partitions of others once nothing stands in the way.
 func (d *division) outwait(ctx context.Context) {
 	for pause := publishPeriod; d.isWhole(); {
-		if sleep(ctx, pause) != nil {
+		if sleep.For(ctx, pause) != nil {
 			return
 		}
 		if d.obstacle.Store(d.findObstacle(ctx)); !d.needsHistory() { // The other obstacles cost requests, and last.
@@ -187,8 +188,8 @@ func (d *division) awaitShare(ctx context.Context) error {
 		if copies, assigned := d.copies(); len(copies.Loading) == 0 && (assigned || len(copies.Stored) > 0) {
 			break
 		}
-		if err := sleep(ctx, holdingsPoll); err != nil {
-			return fmt.Errorf("this instance is still loading its partitions: %w", err)
+		if sleep.For(ctx, holdingsPoll) != nil {
+			return fmt.Errorf("this instance is still loading its partitions: %w", context.Cause(ctx))
 		}
 	}
 	return nil
@@ -197,7 +198,7 @@ func (d *division) awaitShare(ctx context.Context) error {
 // awaitLoaded waits until no copy is loading, for at most the given time if that is above 0.
 func (d *division) awaitLoaded(ctx context.Context, limit time.Duration) {
 	for start := time.Now(); limit == 0 || time.Since(start) < limit; {
-		if copies, _ := d.copies(); len(copies.Warm) == len(copies.Last.Hold) || sleep(ctx, holdingsPoll) != nil {
+		if copies, _ := d.copies(); len(copies.Warm) == len(copies.Last.Hold) || sleep.For(ctx, holdingsPoll) != nil {
 			return
 		}
 	}

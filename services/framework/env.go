@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	pause "github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/framework/internal/placement"
 )
@@ -84,18 +84,9 @@ func (b *background) close() {
 	b.wait.Wait()
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}
-
 // every calls step at each multiple of a period, until step fails or ctx ends.
 func every(ctx context.Context, period time.Duration, step func() error) error {
-	for pause.UntilTick(ctx, period) == nil {
+	for sleep.UntilTick(ctx, period) == nil {
 		if err := step(); err != nil {
 			return err
 		}

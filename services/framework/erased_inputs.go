@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -26,19 +27,18 @@ func (l *inputLoop) finish(ctx context.Context, t *term, r *client.Record) error
 	r = new(*r)
 	isNext := func() bool { return t.inputs.Checkpoints().Offset(r.Topic, r.Partition) >= r.Offset }
 	forget := func() (err error) {
-		for err == nil && !isNext() {
-			err = sleep(ctx, inputsPoll)
+		for !isNext() {
+			if sleep.For(ctx, inputsPoll) != nil {
+				return context.Cause(ctx)
+			}
 		}
-		if err == nil {
-			err = l.forgetErased(ctx, r, marker.Before)
-		}
-		if err == nil {
+		if err = l.forgetErased(ctx, r, marker.Before); err == nil {
 			t.inputs.End(r.Topic, r.Partition, r.Offset)
 		}
 		return err
 	}
 	for !isNext() && l.held() == 0 && ctx.Err() == nil {
-		_ = sleep(ctx, inputsPoll)
+		_ = sleep.For(ctx, inputsPoll)
 	}
 	if isNext() {
 		return forget()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
@@ -67,8 +68,8 @@ func (s *externalStore) retry(ctx context.Context, call func() error) error {
 		if before := s.notices.trouble.Swap(&err); before == nil || (*before).Error() != err.Error() {
 			s.logger.Warn("the database cannot be used", "service", s.definition.Name, "error", err)
 		}
-		if err := sleep(ctx, 2*retryBackoff); err != nil {
-			return err
+		if sleep.For(ctx, 2*retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -78,7 +79,8 @@ func (s *externalStore) reopen(ctx context.Context, cause error) error {
 	if ctx.Err() == nil {
 		s.logger.Warn("continuing at the database's checkpoint", "service", s.definition.Name, "error", cause)
 	}
-	return cmp.Or(sleep(ctx, retryBackoff), error(restart("PostgreSQL has failed or was replaced")))
+	_ = sleep.For(ctx, retryBackoff)
+	return cmp.Or(context.Cause(ctx), error(restart("PostgreSQL has failed or was replaced")))
 }
 
 // open connects, and checks the database's checkpoint against the log, as if it were the local state's.
@@ -192,7 +194,7 @@ func (s *externalStore) fold(ctx context.Context, from client.Offsets) error {
 // watch ends the session when the database is gone or has gone back, which an idle fold would
 // not notice.
 func (s *externalStore) watch(ctx context.Context) error {
-	for sleep(ctx, monitorInterval) == nil {
+	for sleep.For(ctx, monitorInterval) == nil {
 		if _, err := s.refresh(ctx); err != nil {
 			return s.reopen(ctx, err)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/routing"
 )
 
@@ -141,13 +142,14 @@ func (l *inputLoop) awaitInputs(ctx context.Context) (*term, error) {
 		return l.owner.term.Load(), nil
 	}
 	end, err := l.topics.awaitEndOffsets(ctx, l.topics.inputs(), nil)
-	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
+	for started := time.Now(); err == nil; err = context.Cause(ctx) {
 		if t := l.owner.term.Load(); t.topicIDs != nil && t.processed().Includes(end) {
 			return t, nil
 		}
 		if time.Since(started) > 2*maxLag {
 			l.notices.reportStall("parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
 		}
+		_ = sleep.For(ctx, inputsPoll)
 	}
 	return nil, err
 }

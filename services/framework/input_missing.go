@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A topic that does not exist has no inputs. A term leaves it out, so that the other reactions and the timers go on.
@@ -68,7 +70,7 @@ func (v *topicView) awaitMissing(ctx context.Context) error {
 		if err := v.checkMissing(ctx); errors.Is(err, errNewInputTopic) { // The monitor reports a log that does not respond.
 			return err
 		}
-		_ = sleep(ctx, 2*retryBackoff)
+		_ = sleep.For(ctx, 2*retryBackoff)
 	}
 	<-ctx.Done()
 	return context.Cause(ctx)

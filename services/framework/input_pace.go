@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
@@ -58,7 +59,8 @@ func (l *inputLoop) readSlowest(ctx context.Context, t *term, fetched client.Off
 		return end
 	}))
 	if !found {
-		return cmp.Or(sleep(ctx, inputsPoll), errEnough)
+		_ = sleep.For(ctx, inputsPoll)
+		return cmp.Or(context.Cause(ctx), errEnough)
 	}
 	topic, partition := slowest.Topic, slowest.Partition
 	from := progress.Combine(fetched, nil, func(_, _ int64) int64 { return unfetched })

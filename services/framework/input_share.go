@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
@@ -137,8 +138,8 @@ func (l *inputLoop) skippable(t *term, aligned []string) (skipped []inputPartiti
 // checkpoint names all input partitions. It returns nil once one of them has to be fetched after all.
 func (l *inputLoop) followOwners(ctx context.Context, t *term, aligned []string, skipped []inputPartition) error {
 	for {
-		if err := sleep(ctx, publishPeriod/2); err != nil {
-			return err
+		if sleep.For(ctx, publishPeriod/2) != nil {
+			return context.Cause(ctx)
 		}
 		decided := slices.Repeat([]int64{math.MaxInt64}, len(skipped))
 		for _, r := range l.shared.tracked() {

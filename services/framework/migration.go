@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
@@ -96,8 +97,8 @@ func (m *migration) recoverCauses(ctx context.Context) error {
 		if err != nil {
 			m.logger.Warn("log is not responding", "service", m.definition.Name, "error", err)
 		}
-		if err := sleep(ctx, 4*retryBackoff); err != nil {
-			return err
+		if sleep.For(ctx, 4*retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }

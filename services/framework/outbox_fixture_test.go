@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
@@ -145,7 +146,7 @@ func (g *gym) send(ctx context.Context, key string, fee gymFee) (bool, error) {
 	if g.losesResponses.Load() {
 		return false, errors.New("the response was lost")
 	}
-	return true, sleep(ctx, 700*time.Millisecond)
+	return true, sleep.For(ctx, 700*time.Millisecond)
 }
 
 // sent returns the different attempts, in the order of their first arrival.

@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -11,7 +12,7 @@ import (
 func (s *Service) logParked(ctx context.Context) {
 	var count int64
 	var listed map[state.RecordPosition]bool
-	for sleep(ctx, monitorInterval) == nil {
+	for sleep.For(ctx, monitorInterval) == nil {
 		now := s.parked()
 		if now == count {
 			continue

@@ -3,6 +3,8 @@ package framework
 import (
 	"context"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -17,10 +19,10 @@ func (s *localStore) purge(ctx context.Context) error {
 	database := s.core.database
 	return every(ctx, purgePeriod, func() error {
 		purged, err := database.Purge(ctx, func() error { return s.rebuild.whenIdle(ctx, database.RemoveCopies) })
-		if err != nil || !purged {
-			return err
+		if err == nil && purged {
+			_ = sleep.For(ctx, purgePause) // If ctx ends, every returns its cause.
 		}
-		return sleep(ctx, purgePause)
+		return err
 	})
 }
 
@@ -34,8 +36,8 @@ func (r *rebuildStatus) whenIdle(ctx context.Context, work func() error) error {
 			return work()
 		}
 		r.mu.Unlock()
-		if err := sleep(ctx, retryBackoff); err != nil {
-			return err
+		if sleep.For(ctx, retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }

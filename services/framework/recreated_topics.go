@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // ErrRestored says that a service's state is from before its cluster was restored from a backup, or
@@ -32,8 +33,8 @@ func (v *topicView) awaitIDs(ctx context.Context, topics []string) (map[string]s
 			}
 			return ids, nil
 		}
-		if err := sleep(ctx, retryBackoff); err != nil {
-			return nil, err
+		if sleep.For(ctx, retryBackoff) != nil {
+			return nil, context.Cause(ctx)
 		}
 	}
 }

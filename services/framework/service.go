@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -233,7 +234,7 @@ func EnsureTopics(ctx context.Context, log *client.Client, topics []client.Topic
 			return err
 		}
 		logger.Warn("topics cannot be created yet", "error", err)
-		if sleep(ctx, 4*retryBackoff) != nil {
+		if sleep.For(ctx, 4*retryBackoff) != nil {
 			return nil //nolint:nilerr // likewise
 		}
 	}
@@ -314,7 +315,7 @@ func (s *Service) awaitSession(ctx context.Context) (*session, error) {
 		if current != nil && current.ready.Load() {
 			return current, nil
 		}
-		if time.Since(started) >= startWait || sleep(ctx, inputsPoll) != nil {
+		if time.Since(started) >= startWait || sleep.For(ctx, inputsPoll) != nil {
 			return nil, ErrNotReady
 		}
 	}

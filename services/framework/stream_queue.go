@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/inputs"
 	"github.com/stela-db/stela/services/framework/internal/timers"
@@ -156,7 +157,7 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 			if tasks = withoutAbandoned(tasks); len(tasks) == 0 {
 				return
 			}
-			_ = sleep(ctx, retryBackoff) // The next attempt returns the error.
+			_ = sleep.For(ctx, retryBackoff) // The next attempt returns the error.
 			continue
 		}
 		if !isRetriable(err) {
@@ -167,7 +168,7 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 			w.keyFailure.Store(keyFailure)
 		}
 		w.logger.Warn("append not accepted yet, retrying", "service", w.definition.Name, "error", err)
-		if sleep(ctx, retryBackoff) != nil {
+		if sleep.For(ctx, retryBackoff) != nil {
 			break
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 )
@@ -22,7 +23,7 @@ func (l timerInputs) Mark(ctx context.Context) *timers.Mark {
 	}
 	// A term that has begun in the meantime may have found a missing topic.
 	if err != nil || len(topics) != len(l.topics.inputs()) {
-		_ = sleep(ctx, retryBackoff) // The reader of the inputs, or the start of the term, reports the failure.
+		_ = sleep.For(ctx, retryBackoff) // The reader of the inputs, or the start of the term, reports the failure.
 		return nil
 	}
 	return m

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/feed"
 )
@@ -36,8 +37,8 @@ func (v *topicView) retry(ctx context.Context, topics []string, request func() e
 			return err
 		}
 		v.reportFailure(ctx, err, topics...)
-		if err := sleep(ctx, 4*retryBackoff); err != nil {
-			return err
+		if sleep.For(ctx, 4*retryBackoff) != nil {
+			return context.Cause(ctx)
 		}
 	}
 }
@@ -155,8 +156,8 @@ func (v *topicView) poll(ctx context.Context, from client.Offsets, limit int, vi
 			}
 			v.monitor.recordReadError(v.now(), err)
 			v.reportFailure(ctx, err, slices.Concat(v.definition.foldedTopics(), v.inputs())...)
-			if err := sleep(ctx, retryBackoff); err != nil {
-				return err
+			if sleep.For(ctx, retryBackoff) != nil {
+				return context.Cause(ctx)
 			}
 			continue
 		}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/cmd/internal/localcluster"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -115,10 +116,8 @@ func (s *demoShop) await(ctx context.Context, order string) (string, error) {
 		if err == nil && isFinal(found.Status) {
 			return found.Status, nil
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, orderRetry) != nil {
 			return "", fmt.Errorf("order %s is %q: %w", order, found.Status, errors.Join(ctx.Err(), err))
-		case <-time.After(orderRetry):
 		}
 	}
 }
@@ -206,10 +205,8 @@ func (d *demo) submit(ctx context.Context, i int) (string, error) {
 		if !retriable(err) {
 			return "", fmt.Errorf("submit an order: %w", err)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, orderRetry) != nil {
 			return "", fmt.Errorf("submit an order: %w", errors.Join(ctx.Err(), err))
-		case <-time.After(orderRetry):
 		}
 	}
 }
@@ -233,10 +230,8 @@ func (d *demo) killLeader(ctx context.Context) error {
 			d.stage.printLine("node %d is the leader %.2f s later; node %d is restarted", next, time.Since(start).Seconds(), leader)
 			return d.cluster.startNode(leader)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, localcluster.ReadyEvery) != nil {
 			return fmt.Errorf("wait for a new leader: %w", ctx.Err())
-		case <-time.After(localcluster.ReadyEvery):
 		}
 	}
 }
@@ -266,10 +261,8 @@ func (d *demo) showAccounts(ctx context.Context) error {
 			}
 			return d.cluster.allReady(ctx)
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, orderRetry) != nil {
 			return fmt.Errorf("%d of %d orders are not final: %w", open, len(wanted), ctx.Err())
-		case <-time.After(orderRetry):
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/shop"
 )
 
@@ -165,10 +166,8 @@ func (d *demo) history(ctx context.Context, order string) error {
 			}
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, orderRetry) != nil {
 			return fmt.Errorf("read the history of order %s: %w", order, errors.Join(ctx.Err(), err))
-		case <-time.After(orderRetry):
 		}
 	}
 }
@@ -191,10 +190,8 @@ func (s *demoShop) awaitStableDigest(ctx context.Context, role string) error {
 		if err == nil && status.State == "ready" && status.LagEvents == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, orderRetry) != nil {
 			return fmt.Errorf("service %s is %q and %d events behind the log: %w", role, status.State, status.LagEvents, errors.Join(ctx.Err(), err))
-		case <-time.After(orderRetry):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // The registry's error codes that the commands act on.
@@ -103,10 +104,8 @@ func (c *schemaCommand) call(ctx context.Context, method, path string, body, res
 		case cli.HTTPStatus(err) != http.StatusServiceUnavailable:
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, retryPause) != nil {
 			return command.WithHint(err, "check 'stela cluster status'")
-		case <-time.After(retryPause):
 		}
 	}
 }

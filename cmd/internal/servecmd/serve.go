@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/internal/schemas/formats"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/timerslack"
 	"github.com/stela-db/stela/server"
 )
@@ -372,9 +373,7 @@ func newNode(ctx context.Context, config server.Config) (*server.Server, error) 
 		config.Logger.Error("log is damaged, and the node cannot join again because the others have no majority without it: waiting",
 			"waiting_for", needed.WaitingFor, "damage", needed.Cause,
 			"otherwise", "restore the file from a backup; if the other disks are also gone for good, 'stela recover' forms the cluster again from one node")
-		select {
-		case <-time.After(voteNeededRetryInterval):
-		case <-ctx.Done():
+		if sleep.For(ctx, voteNeededRetryInterval) != nil {
 			return nil, nil //nolint:nilnil // stopped before the node has started
 		}
 	}

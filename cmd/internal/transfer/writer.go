@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -121,10 +122,8 @@ func Retry(ctx context.Context, request func(context.Context) (final bool, err e
 		if cancel(); err == nil || final || time.Now().After(deadline) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if sleep.For(ctx, 100*time.Millisecond) != nil {
 			return ctx.Err()
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }
