@@ -3,6 +3,7 @@ package topiccmd
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/transfer"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // topicImport has what 'topic import' and 'topic restore' share.
@@ -56,7 +58,9 @@ With --append, a line that has neither an id nor an offset is always new.`,
 			defer done()
 			c.Topic, c.Source = args[0], transfer.File(input, partial)
 			result, err := c.run(cmd.Context())
-			if err != nil {
+			if errors.Is(err, charset.ErrNotUTF8) && len(args) > 1 {
+				return fmt.Errorf("%s: %w", args[1], err)
+			} else if err != nil {
 				return err
 			}
 			return g.Print(result, importTable(result))
