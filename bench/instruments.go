@@ -8,8 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"gonum.org/v1/plot"
 	"gonum.org/v1/plot/vg/draw"
-
-	"github.com/stela-db/stela/internal/sleep"
 )
 
 // This file exports the instruments that bench/matrix shares with the workloads.
@@ -43,11 +41,6 @@ func (c *Cluster) Leader(ctx context.Context, topic string) (*Node, error) {
 	defer cl.Close()
 	return awaitLeader(ctx, kadm.NewClient(cl), c, topic)
 }
-
-// Pause waits for d, or until ctx ends.
-//
-// Deprecated: it has nothing to do with benchmarks; use a timer.
-func Pause(ctx context.Context, d time.Duration) error { return sleep.For(ctx, d) }
 
 // Number formats a figure for a table.
 func Number(x float64) string { return number(x) }

@@ -26,8 +26,8 @@ const (
 	seriesReady         = "stela_application_ready"
 	seriesUploaded      = "stela_backup_uploaded_bytes_total"
 
-	seriesShopCalls     = "shop_calls_total"
-	seriesShopResponses = "shop_http_answers_total"
+	seriesShopCalls     = "stela_service_calls_total"
+	seriesShopResponses = "stela_service_http_answers_total"
 )
 
 // scrape reads the nodes' /metrics and returns the sum of each series over all nodes and labels.

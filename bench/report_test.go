@@ -207,7 +207,7 @@ func TestNumber(t *testing.T) {
 }
 
 func TestWorkloadsNamed(t *testing.T) {
-	got, err := WorkloadsNamed([]string{"b3", "B1", "b1", "B7", "bulk", "appends", "B15d"})
+	got, err := WorkloadsNamed([]string{"b3", "B1", "b1", "B7", "bulk", "appends", "B15"})
 	if err != nil {
 		t.Fatal(err)
 	}

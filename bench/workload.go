@@ -263,9 +263,9 @@ func Workloads() []Config {
 	}
 }
 
-// isNamed reports whether name is the workload's name or an alias. B15d is a deprecated alias of B15.
+// isNamed reports whether name is the workload's name or an alias.
 func (c Config) isNamed(name string) bool {
-	return strings.EqualFold(name, c.Name) || strings.EqualFold(name, c.ID) || c.ID == "B15" && strings.EqualFold(name, "B15d")
+	return strings.EqualFold(name, c.Name) || strings.EqualFold(name, c.ID)
 }
 
 // workloadNamed returns the workload with a name or alias. An unknown workload has only that name.

@@ -45,11 +45,7 @@ a stopped service is read from its directory under --data.`,
 			return g.printSome(err, len(reports), reports, t)
 		},
 	}
-	flags := cmd.Flags()
-	flags.StringVar(&offsets, "offsets", "", "wait until the state has reached these `offsets`, in the format of \"cut\" in -o json")
-	flags.StringVar(&offsets, "cut", "", "former name of --offsets")
-	former := flags.Lookup("cut")
-	former.Hidden, former.Deprecated = true, "use --offsets"
+	cmd.Flags().StringVar(&offsets, "offsets", "", "wait until the state has reached these `offsets`, in the format of \"cut\" in -o json")
 	return cmd
 }
 

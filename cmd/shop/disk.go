@@ -51,12 +51,7 @@ func (d *disk) close() {
 	}
 }
 
-// Cut implements framework.Source.
-func (d *disk) Cut(ctx context.Context, topics ...string) (client.Offsets, error) {
-	return d.EndOffsets(ctx, topics...)
-}
-
-// EndOffsets implements framework.EndOffsetsSource.
+// EndOffsets implements framework.Source.
 func (d *disk) EndOffsets(_ context.Context, topics ...string) (client.Offsets, error) {
 	offsets := client.Offsets{}
 	for _, topic := range topics {

@@ -115,11 +115,6 @@ type Draft struct {
 	// Backfilled is the number of events that are those of backfills. They precede the events of the inputs.
 	Backfilled int
 
-	// Asides is Rejected.
-	//
-	// Deprecated: use Rejected.
-	Asides []state.RejectedInput
-
 	backfills  takenBackfills
 	watermarks progress.Watermarks // that hold once the draft stands; its last event has them
 	causes     []state.Cause       // of its events
@@ -172,7 +167,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 	draft.watermarks = c.ledger.Unwritten(stream, draft.Expected)
 	order := c.orderOf(tx, stream, now)
 	for i := range inputs {
-		in, seed := inputs[i].withRecorded().forStream(stream)
+		in, seed := inputs[i].forStream(stream)
 		if i < len(backfills) { // Its id is the same in all streams.
 			seed = stream + "\x00" + seed
 		}
@@ -256,7 +251,6 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		last := &draft.Events[len(draft.Events)-1]
 		last.Extensions = append(last.Extensions, client.Attribute{Name: watermarkAttribute, Value: draft.watermarks.String()})
 	}
-	draft.Asides = draft.Rejected
 	return draft, nil
 }
 

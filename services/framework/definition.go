@@ -164,12 +164,6 @@ type Input struct {
 	// type and stream instead of the cause.
 	Outcome bool
 
-	// Recorded is the former name of the embedded field. Core.Decide takes from it each field that is
-	// not set in StoredEvent.
-	//
-	// Deprecated: use StoredEvent.
-	Recorded event.StoredEvent
-
 	record    *client.Record // nil for commands, timers and outcomes
 	partition string         // as in a watermark; "" if the input has no position
 	hashes    *fingerprint   // of a record

@@ -44,7 +44,7 @@ func readCheckpoints(ctx context.Context, source Source, topic string, l *checkp
 		_, err := l.Load(ctx, log, topic)
 		return err
 	}
-	end, err := endOffsets(ctx, source, topic)
+	end, err := source.EndOffsets(ctx, topic)
 	if err != nil {
 		return err
 	}

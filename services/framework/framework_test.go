@@ -141,7 +141,7 @@ func TestDecide(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if draft.Expected != 0 || len(draft.Events) != 2 || len(draft.Rejected) != 1 || draft.Rejected[0].Offset != 9 || len(draft.Asides) != 1 {
+	if draft.Expected != 0 || len(draft.Events) != 2 || len(draft.Rejected) != 1 || draft.Rejected[0].Offset != 9 {
 		t.Fatalf("draft %+v", draft)
 	}
 	for i, e := range draft.Events {

@@ -152,7 +152,7 @@ func (m *migration) removeRefusable(ctx context.Context, tx *state.Tx, witnesses
 
 // accepts reports whether an input would lead to events, both at its own time and now.
 func (m *migration) accepts(ctx context.Context, tx *state.Tx, stream string, in *Input) bool {
-	in, _ = in.withRecorded().forStream(stream)
+	in, _ = in.forStream(stream)
 	return !slices.ContainsFunc([]time.Time{in.record.Time, m.now()}, func(at time.Time) bool {
 		decision, err := m.core.decideOne(ctx, tx, stream, in, at)
 		return err != nil || len(decision.Events) == 0

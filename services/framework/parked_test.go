@@ -17,11 +17,6 @@ import (
 // records is a log of one partition, as a Source.
 type records []client.Record
 
-// Cut implements framework.Source.
-func (r records) Cut(ctx context.Context, topics ...string) (client.Offsets, error) {
-	return r.EndOffsets(ctx, topics...)
-}
-
 func (r records) EndOffsets(context.Context, ...string) (client.Offsets, error) {
 	return client.Offsets{event.PaymentEvents: {int64(len(r))}}, nil
 }

@@ -57,7 +57,7 @@ func TestProgramWithSeveralComponents(t *testing.T) {
 		{"/pots/a", 200, `{"Beans":6}`},
 		{"/healthz", 200, "ok"},
 		{"/readyz?component=jars", 200, `"parked":1`},
-		{"/metrics", 200, "gauge\nshop_parked_events{service=\"pots\"} 0\nshop_parked_events{service=\"jars\"} 1\n"},
+		{"/metrics", 200, "gauge\nstela_service_parked_events{service=\"pots\"} 0\nstela_service_parked_events{service=\"jars\"} 1\n"},
 		{"/ops/status", 200, `},{"service":"jars","state":"ready"`},
 		{"/ops/parked", 400, "one of pots, jars"},
 		{"/ops/parked?component=pans", 404, "pots, jars"},

@@ -99,7 +99,7 @@ func TestStuckWorkShows(t *testing.T) {
 	_, err := connect(t, cluster.ClientConfig()).Stream("jars", "b").Append(t.Context(), 0, broken)
 	succeed(t, err)
 	p.await("log", "is parked.*key=b.*divide by zero "+place)
-	p.await("/metrics", `(?s)stela_service_parked_events{service="jars"} 1.*shop_parked_events{service="jars"} 1`)
+	p.await("/metrics", `stela_service_parked_events{service="jars"} 1`)
 	wantResponse(t, p.caller, readJar("b", ""), 503, "problem:parked")
 	wantResponse(t, p.caller, readJar("b?stale=true", ""), 200, `{"Beans":1}`)
 	if response, err := p.caller.Do(t.Context(), readJar("a", "")); err != nil || response.Headers["Parked-Events"] != "1" {

@@ -15,14 +15,6 @@ import (
 type Source interface {
 	// Replay visits every record from offset 0 to request.To.
 	Replay(ctx context.Context, request client.ReplayRequest) error
-	// Cut returns the end offsets of the topics.
-	//
-	// Deprecated: Rebuild calls EndOffsets instead if the source has it (see EndOffsetsSource).
-	Cut(ctx context.Context, topics ...string) (client.Offsets, error)
-}
-
-// An EndOffsetsSource knows where topics end.
-type EndOffsetsSource interface {
 	// EndOffsets returns the end offsets of the topics.
 	EndOffsets(ctx context.Context, topics ...string) (client.Offsets, error)
 }
@@ -64,7 +56,7 @@ func Rebuild(ctx context.Context, request RebuildRequest) (*Rebuilt, error) {
 	if err := definition.Validate(); err != nil {
 		return nil, err
 	}
-	end, err := endOffsets(ctx, request.Source, definition.foldedTopics()...)
+	end, err := request.Source.EndOffsets(ctx, definition.foldedTopics()...)
 	if err != nil {
 		return nil, fmt.Errorf("rebuild %s: %w", definition.Name, err)
 	}

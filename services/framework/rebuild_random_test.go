@@ -49,7 +49,9 @@ type logbookHistory struct {
 	end        client.Offsets
 }
 
-func (l *logbookHistory) Cut(context.Context, ...string) (client.Offsets, error) { return l.end, nil }
+func (l *logbookHistory) EndOffsets(context.Context, ...string) (client.Offsets, error) {
+	return l.end, nil
+}
 
 // Replay lets the partitions take turns, as fetches do.
 func (l *logbookHistory) Replay(_ context.Context, request client.ReplayRequest) error {

@@ -102,22 +102,9 @@ func TestCauseOfAnOldEvent(t *testing.T) {
 		t.Fatalf("dropped %d: %v", dropped, err)
 	}
 	in := event.StoredEvent{Topic: event.OrderEvents, ID: "known"}
-	for name, input := range map[string]Input{"StoredEvent": {StoredEvent: in}, "Recorded": {Recorded: in}} {
-		draft, err := core.Decide("s", []Input{input}, time.Time{})
-		if err != nil || len(draft.Events) > 0 || !draft.Verdicts[0].Duplicate {
-			t.Errorf("%s: draft %+v, error %v", name, draft, err)
-		}
-	}
-}
-
-// A program of the first release may fill Recorded and then set a promoted field.
-func TestInputRecorded(t *testing.T) {
-	inputs := []Input{{Recorded: event.StoredEvent{ID: "replaced", Correlation: "kept"}}}
-	inputs[0].ID = "set"
-	draft, err := newCore(t).Decide("s", inputs, time.Time{})
-	succeed(t, err)
-	if e := draft.Events[0]; e.Extension("causationid") != "set" || e.Extension("correlationid") != "kept" {
-		t.Errorf("event %+v", e)
+	draft, err := core.Decide("s", []Input{{StoredEvent: in}}, time.Time{})
+	if err != nil || len(draft.Events) > 0 || !draft.Verdicts[0].Duplicate {
+		t.Errorf("draft %+v, error %v", draft, err)
 	}
 }
 
@@ -135,7 +122,7 @@ func TestForeignEventsAreCounted(t *testing.T) {
 			if status.Foreign != 2 || status.ForeignDetail != "desk: 2 without the source /services/desk, such as partition 0 offset 2" {
 				t.Errorf("%s, start %d: status %+v", name, start, status)
 			}
-			if !strings.Contains(metrics, "shop_foreign_events{service=\"hall\"} 2\n") {
+			if !strings.Contains(metrics, "stela_service_foreign_events{service=\"hall\"} 2\n") {
 				t.Errorf("%s, start %d: metrics\n%s", name, start, metrics)
 			}
 		}

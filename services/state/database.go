@@ -222,7 +222,7 @@ func (d *Database) Reset() error {
 	defer tx.Discard()
 	for _, space := range []byte{
 		spaceDomain, spaceFolded, spaceParked, spaceDomain - toUpper, spaceFolded - toUpper, spaceParked - toUpper,
-		spaceParkedOffsets, spaceCause, spaceWatermark, spaceCausesComplete, spaceOldCauses, spaceOtherWriter, spaceForeignEvents,
+		spaceParkedOffsets, spaceCause, spaceWatermark, spaceCausesComplete, spaceOldCauses, spaceBuildFolded, spaceForeignEvents,
 	} {
 		if tx.isEmpty(space) { // A range deletion slows all reads until it is compacted.
 			continue

@@ -24,7 +24,6 @@ const (
 	spaceWatermark      = 'w'
 	spaceCausesComplete = 'j'
 	spaceOldCauses      = 'k'
-	spaceOtherWriter    = 'r'
 	spaceForeignEvents  = 'o'
 	spaceForeignInputs  = 'n'
 
@@ -37,7 +36,7 @@ const (
 	toUpper      = 'a' - 'A' // see Tx.space
 
 	spaceBuild       = 'b'
-	spaceBuildFolded = spaceOtherWriter
+	spaceBuildFolded = 'r' // Old states also have this byte alone as a key, with the name of another writer.
 	spaceErasure     = 'g'
 
 	// These two keys have no meaning, and all others sort between them.

@@ -66,9 +66,6 @@ func (m *Metrics) addSample(kind, name, help string, value float64, labels ...*d
 		sample.Untyped = &dto.Untyped{Value: &value}
 	}
 	m.add(typ, name, help, sample)
-	if former := formerMetrics[name]; former != "" {
-		m.add(typ, former, "Deprecated: use "+name+".", sample)
-	}
 }
 
 // AddReady adds whether the service is ready, which it is when err is nil.

@@ -29,10 +29,6 @@ func TestMetricsOfSeveralServices(t *testing.T) {
 # TYPE stela_service_lag_seconds gauge
 stela_service_lag_seconds{service="pots"} 0.5
 stela_service_lag_seconds{service="jars"} -1
-# HELP shop_lag_seconds Deprecated: use stela_service_lag_seconds.
-# TYPE shop_lag_seconds gauge
-shop_lag_seconds{service="pots"} 0.5
-shop_lag_seconds{service="jars"} -1
 # HELP cracks_total Two\nlines.
 # TYPE cracks_total counter
 cracks_total{service="pots"} 7

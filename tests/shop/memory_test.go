@@ -87,12 +87,7 @@ func headersOf(e client.Event) []client.Header {
 	return append(headers, client.Header{Name: "content-type", Value: []byte("application/json")})
 }
 
-// Cut implements framework.Source.
-func (l *memoryLog) Cut(ctx context.Context, topics ...string) (client.Offsets, error) {
-	return l.EndOffsets(ctx, topics...)
-}
-
-// EndOffsets implements framework.EndOffsetsSource.
+// EndOffsets implements framework.Source.
 func (l *memoryLog) EndOffsets(_ context.Context, topics ...string) (client.Offsets, error) {
 	offsets := client.Offsets{}
 	for _, topic := range topics {

@@ -331,7 +331,7 @@ func (s *liveShop) checkOperations() {
 			}))
 		})
 		c := web.NewClient(s.address(role), nil)
-		for _, want := range []string{`shop_ready{service="` + role + `"} 1`, `shop_http_answers_total{service="` + role + `",class="2xx"} `} {
+		for _, want := range []string{`stela_service_ready{service="` + role + `"} 1`, `stela_service_http_answers_total{service="` + role + `",class="2xx"} `} {
 			s.until("metrics of "+role+" with "+want, func() bool {
 				response, err := c.Do(s.t.Context(), web.Call{Path: "/metrics"})
 				return err == nil && strings.Contains(string(response.Body), want)

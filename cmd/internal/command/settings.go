@@ -140,7 +140,7 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, source string, values []str
 func flagNames(root *cobra.Command) []string {
 	var names []string
 	add := func(flag *pflag.Flag) {
-		if !isCommandLineOnly(flag) && (!flag.Hidden || flag.Deprecated != "") && !slices.Contains(names, flag.Name) {
+		if !isCommandLineOnly(flag) && !flag.Hidden && !slices.Contains(names, flag.Name) {
 			names = append(names, flag.Name)
 		}
 	}
