@@ -10,8 +10,8 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 )
 
-// ErrOldNode is wrapped by the error of a call that the nodes' release does not support. Tags and
-// atomic appends work only after all nodes are upgraded.
+// ErrOldNode is wrapped by the error of a call that the nodes' release does not support. A new feature
+// works only after all nodes are upgraded.
 var ErrOldNode = errors.New("a node's release does not support this request; upgrade it")
 
 // A finalError is a failure that another attempt would repeat.
@@ -38,7 +38,7 @@ func (c *Client) getEvents(ctx context.Context, address, target string) (httpRes
 	return got, err
 }
 
-// eventsError returns the error for a rejected request that older releases do not serve.
+// eventsError returns the error for a rejected request of onCapableNode.
 func (h httpResponse) eventsError() error {
 	rejection := h.statusError()
 	switch {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 )
 
 // IsUnknownQueue reports whether err says that there is no such queue, or that it lacks the topic.
@@ -37,10 +35,7 @@ type QueueConfig struct {
 // NoDeadLetters stands for the dead-letter topic of a queue that only counts the messages that it gives up.
 const NoDeadLetters = "(none)"
 
-const (
-	keyDeadLetterTopic = "errors.deadletterqueue.topic.name"
-	keyDeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
-)
+const keyDeadLetterTopic = "errors.deadletterqueue.topic.name"
 
 // A declaration is the body of the request of Declare.
 type declaration struct {
@@ -65,36 +60,7 @@ func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []str
 	}
 	var body struct{ Warnings []string }
 	err = q.call(ctx, "declare", http.MethodPut, "", request, &body)
-	if rejection, ok := errors.AsType[*StatusError](err); ok && strings.Contains(rejection.Detail, `unknown field "deadLetters"`) {
-		err = q.declareOnOldNode(ctx, request, &body)
-	}
 	return body.Warnings, err
-}
-
-// declareOnOldNode does the work of the member deadLetters, which releases before 0.5 do not know.
-func (q *Queue) declareOnOldNode(ctx context.Context, request declaration, response any) error {
-	name := request.DeadLetters
-	request.DeadLetters, request.Configs[keyDeadLetterTopic] = "", name
-	status, err := q.Describe(ctx)
-	if err != nil && !IsUnknownQueue(err) {
-		return err
-	}
-	isSet := slices.ContainsFunc(status.Configs, func(s QueueSetting) bool { return s.Name == keyDeadLetterCopy && !s.Default })
-	if _, named := request.Configs[keyDeadLetterCopy]; !named && !isSet && status.DeadLetterTopic != name {
-		request.Configs[keyDeadLetterCopy] = "true"
-	}
-	err = q.call(ctx, "declare", http.MethodPut, "", request, response)
-	if rejection, ok := errors.AsType[*StatusError](err); !ok || rejection.Kind != "no-dead-letter-topic" {
-		return err
-	}
-	topic := map[string]any{"name": name, "configs": map[string]string{
-		"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
-	}}
-	_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
-	if rejection, ok := errors.AsType[*StatusError](err); err != nil && (!ok || rejection.Kind != "topic-exists") {
-		return fmt.Errorf("declare queue %s: %w", q.name, err)
-	}
-	return q.call(ctx, "declare", http.MethodPut, "", request, response)
 }
 
 // QueueCounts are the numbers of a queue, or of one of its partitions.

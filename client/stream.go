@@ -77,7 +77,7 @@ type Event struct {
 	Version int64
 	Offset  int64
 	// Record is the stored record with all its bytes, as a line for 'stela topic import'. It is nil without
-	// ReadRequest.Records, and if the node runs an earlier release. An append ignores it.
+	// ReadRequest.Records. An append ignores it.
 	Record []byte
 
 	// A read sets the remaining fields where necessary, so that the event can be appended to
@@ -194,7 +194,7 @@ func (s *Stream) Read(ctx context.Context, request ReadRequest) ([]Event, int64,
 }
 
 // ReadTypes is like Read, but returns only events of the given types; without any it returns all.
-// The limit counts the events that are returned. Nodes of older releases reject the filter.
+// The limit counts the events that are returned.
 func (s *Stream) ReadTypes(ctx context.Context, request ReadRequest, types ...string) (events []Event, version int64, err error) {
 	err = s.skipTruncated(ctx, request, func(request ReadRequest) (err error) {
 		events, version, err = s.read(ctx, request, types...)

@@ -35,7 +35,7 @@ type StreamReplay struct {
 
 // Replay visits the stream's records as a reader of the whole topic gets them, but without LeaderEpoch and
 // LogAppendTime. Unlike Read it includes truncated events. It leaves out erased ones, and a stream without events is
-// no error. Concurrent calls share requests. The error wraps ErrOldNode until all nodes are upgraded.
+// no error. Concurrent calls share requests.
 func (s *Stream) Replay(ctx context.Context, request StreamReplay) error {
 	of := replayTarget{s.topic, request.Current}
 	page := &streamPage{key: s.key, next: request.From, more: true, done: make(chan struct{})}

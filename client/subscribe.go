@@ -26,8 +26,8 @@ type TopicSubscription struct {
 // events reports a new position: the one that CursorEnd stands for, or one after events that the
 // filter has left out.
 //
-// The sequence ends with one error: when ctx ends, access is revoked (a *StatusError), the topic is
-// deleted (IsUnknownTopic) or recreated (ErrInvalidCursor), or all nodes are too old (ErrOldNode).
+// The sequence ends with one error: when ctx ends, access is revoked (a *StatusError), or the topic is
+// deleted (IsUnknownTopic) or recreated (ErrInvalidCursor).
 // Each loop over the sequence starts anew and has a connection of its own, which closes when the
 // loop or ctx ends, not with the Client.
 func (c *Client) Subscribe(ctx context.Context, topic string, request TopicSubscription) iter.Seq2[EventPage, error] {

@@ -71,7 +71,6 @@ type TopicAppendResult struct {
 //
 // Without a leader, and after an unknown outcome, it retries on all nodes until ctx ends. The server
 // recognizes repeated events by their ids, so the caller may also repeat a call that timed out.
-// Until all nodes run a release that has atomic appends, the error wraps ErrOldNode.
 func (c *Client) Append(ctx context.Context, topic string, request TopicAppend) (TopicAppendResult, error) {
 	if c.tracer.On(ctx) {
 		return c.appendTraced(ctx, topic, request)

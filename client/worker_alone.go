@@ -46,8 +46,8 @@ func (w *worker) makeRoom(ctx, handling context.Context, m *Message) {
 	if hasLongJob {
 		outcomes.RetryAfter = map[string]time.Duration{m.Receipt: aloneRetry}
 	}
-	if _, err := w.queue.Acknowledge(handling, w.config.Topic, outcomes); isUnfit(err) {
-		w.start(handling, m) // A cluster that is not upgraded yet would count the attempt in any case.
+	if _, err := w.queue.Acknowledge(handling, w.config.Topic, outcomes); rejectsRetryTime(outcomes, err) {
+		w.start(handling, m) // The record would expire before it came back.
 	} else if !hasLongJob {
 		w.awaitIdle(ctx, patience)
 	}

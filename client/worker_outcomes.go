@@ -79,27 +79,23 @@ func (w *worker) acknowledge(ctx context.Context) {
 	}
 }
 
-// report sends results. If the cluster rejects the details of one, that one goes without them.
+// report sends results. If the cluster rejects the retry time of one, that one goes without it.
 func (w *worker) report(ctx context.Context, results []result) {
 	logger, o := w.queue.client.config.Logger, outcomesOf(results)
 	stale, err := w.queue.Acknowledge(ctx, w.config.Topic, o)
-	if isUnfit(err) && len(o.Accept) < len(results) {
+	if rejectsRetryTime(o, err) {
 		if half := len(results) / 2; half > 0 {
 			w.report(ctx, results[:half])
 			w.report(ctx, results[half:])
 			return
 		}
-		if r := results[0]; len(o.RetryAfter) > 0 {
-			logger.Warn("the cluster does not take the retry time of a message", "queue", w.queue.name, "error", err)
-			if len(o.Return) > 0 {
-				go w.returnLater(r.receipt, o.RetryAfter[r.receipt]) // ends before the message leaves open
-			} else {
-				w.report(ctx, []result{{r.receipt, errors.New(o.Errors[r.receipt])}})
-			}
-			return
+		logger.Warn("the cluster does not take the retry time of a message", "queue", w.queue.name, "error", err)
+		if r := results[0]; len(o.Return) > 0 {
+			go w.returnLater(r.receipt, o.RetryAfter[r.receipt]) // ends before the message leaves open
+		} else {
+			w.report(ctx, []result{{r.receipt, errors.New(o.Errors[r.receipt])}})
 		}
-		logger.Warn("the cluster takes only a plain release or rejection of a message", "queue", w.queue.name, "error", err)
-		stale, err = w.queue.Acknowledge(ctx, w.config.Topic, Outcomes{Release: append(o.Release, o.Return...), Reject: o.Reject})
+		return
 	}
 	if err != nil || len(stale) > 0 {
 		logger.Warn("some messages may be delivered again", "queue", w.queue.name, "stale", len(stale), "error", err)
@@ -136,9 +132,8 @@ func (w *worker) forget(results []result) {
 	}
 }
 
-// isUnfit reports whether the cluster has rejected a request for its form, as an older release does
-// with members that it does not know.
-func isUnfit(err error) bool {
+// rejectsRetryTime reports whether the cluster may have rejected outcomes because a record would expire before its retry.
+func rejectsRetryTime(o Outcomes, err error) bool {
 	rejection, ok := errors.AsType[*StatusError](err)
-	return ok && rejection.Status == http.StatusBadRequest || errors.Is(err, ErrOldNode)
+	return ok && rejection.Status == http.StatusBadRequest && len(o.RetryAfter) > 0
 }

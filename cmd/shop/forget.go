@@ -146,8 +146,6 @@ func (f *forget) eraseKey(ctx context.Context, log *client.Client) (bool, error)
 		return false, command.WithHint(err, "leave out --wait-only")
 	case ctx.Err() != nil:
 		return false, command.WithHint(err, "resume with --wait-only")
-	case errors.Is(err, client.ErrOldNode):
-		return false, command.WithHint(err, "erasing a key needs feature level 5: check 'stela cluster status', finish the upgrade of all nodes, and repeat the command")
 	}
 	return false, err
 }

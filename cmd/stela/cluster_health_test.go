@@ -46,22 +46,21 @@ func TestHealthVerdict(t *testing.T) {
 	}
 }
 
-func TestHealthWaitsAndAsksAnUpgradedNode(t *testing.T) {
+func TestHealthWaits(t *testing.T) {
 	var asked atomic.Int32
-	upgraded := fakeNode(t, "/v1/cluster/health", func() string {
+	node := fakeNode(t, "/v1/cluster/health", func() string {
 		if asked.Add(1) < 3 {
 			return healthDocument("older-release", 1, "1")
 		}
 		return healthDocument("older-release", 1, "1,2")
 	})
-	older := fakeNode(t, "/v1/cluster", func() string { return `{"nodes": [{"node": 1, "http": "` + upgraded + `"}]}` })
 	s := newShell(t)
-	s.expect(0, "", "cluster health --wait --http "+older, "safe true")
+	s.expect(0, "", "cluster health --wait --http "+node, "safe true")
 	if asked.Load() != 3 {
 		t.Errorf("the command asked %d times, want 3", asked.Load())
 	}
 	alone := fakeNode(t, "/v1/cluster", func() string { return "{}" })
-	s.expect(1, "", "cluster health --http "+alone, "name an upgraded node")
+	s.expect(1, "", "cluster health --http "+alone, "404")
 	s.expect(1, "", "cluster health --wait --timeout 300ms --http "+alone, "still not safe after 300ms")
 	s.expect(2, "", "cluster health -b "+alone, "add --http")
 }

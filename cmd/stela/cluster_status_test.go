@@ -29,6 +29,6 @@ func TestStatusShowsVersionsAndHeldLevel(t *testing.T) {
 		})
 	}
 	s.expect(1, "", "topic create t -c remote.storage.enable=true", "--hold-feature-level")
-	older := fakeNode(t, "/v1/cluster/health", func() string { return `{"nodes": [{"node": 2, "version": "v0.0.0-a"}]}` })
-	s.expect(0, "", "cluster status --http "+older, "v0.0.0-a", "feature level unknown")
+	silent := fakeNode(t, "/other", func() string { return "" })
+	s.expect(0, "", "cluster status --http "+silent, "feature level unknown")
 }

@@ -63,7 +63,7 @@ func (l *Link) Check(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("ask the target for its features: %w", err)
 	case !supported:
-		return errors.New("the target is not Stela at feature level 7 or later; check --brokers, or finish the upgrade")
+		return errors.New("the target is not Stela; check --brokers")
 	}
 	_, _, err := l.catalogs(ctx)
 	return err

@@ -3,7 +3,6 @@ package framework
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -86,8 +85,6 @@ func (d *division) findObstacle(ctx context.Context) *string {
 	switch {
 	case start.Events() > 0:
 		return new("this instance holds all partitions, because the log no longer has their oldest events")
-	case errors.Is(err, client.ErrOldNode):
-		return new("this instance holds all partitions until all nodes are upgraded")
 	case err != nil:
 		return new("this instance holds all partitions until it can replay streams; check --http")
 	}

@@ -171,9 +171,6 @@ func checkDivision(ctx context.Context, instances []*instance) error {
 		if err := errors.Join(err, json.Unmarshal(body, &status)); err != nil {
 			return err
 		}
-		if strings.Contains(status.Detail, "holds all partitions until all nodes are upgraded") {
-			return nil
-		}
 		owned, held = owned+status.OwnedPartitions, held+status.HeldPartitions
 	}
 	if owned == 0 || held != 2*owned {

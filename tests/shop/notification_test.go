@@ -260,8 +260,8 @@ func TestOldOrdersGetNoMail(t *testing.T) {
 
 func TestNotificationWaitsAndSaysSoOnce(t *testing.T) {
 	for reason, rejection := range map[string]*web.Problem{
-		"finish the upgrade": {Status: http.StatusNotFound, Type: "urn:stela:problem:no-route"},
-		"stela acl allow":    {Status: http.StatusForbidden, Type: "urn:stela:problem:not-authorized"},
+		"rejects the queue": {Status: http.StatusBadRequest, Type: "urn:stela:problem:bad-request"},
+		"stela acl allow":   {Status: http.StatusForbidden, Type: "urn:stela:problem:not-authorized"},
 	} {
 		t.Run(reason, func(t *testing.T) {
 			withVirtualNode(t, func(t *testing.T, s *mailShop) {

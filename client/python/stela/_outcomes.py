@@ -56,10 +56,10 @@ class Outcomes:
         except StelaError as error:
             # A stale receipt does not affect the others, but any other rejection concerns the whole request.
             status = error.status if isinstance(error, RejectedError) and error.kind != "stale-receipt" else None
-            receipt, outcome, details = batch[0]
+            receipt, _, details = batch[0]
             if status and len(batch) > 1:
                 await asyncio.gather(*(self._send([one]) for one in batch))
-            elif status in (400, 413, 501) and (details or outcome == "return"):  # An earlier release takes nothing else.
-                await self._send([Settlement(receipt, "release" if outcome == "return" else outcome, {})])
+            elif status == 400 and "retryAfter" in details:  # The record would expire first, so the back-off applies.
+                await self._send([Settlement(receipt, "release", {})])
             else:
                 logger.warning("%s may be delivered again: %s", "messages" if len(batch) > 1 else "a message", error)

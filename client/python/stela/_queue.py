@@ -3,20 +3,11 @@
 from collections.abc import Callable, Mapping
 from typing import Literal
 
-import httpx
-
-from ._errors import RejectedError
 from ._nodes import Nodes, Operation, logger
-from ._operations import create_topic, segment
+from ._operations import segment
 from ._values import Duration, set_duration
 
 DEAD_LETTERS = "errors.deadletterqueue.topic.name"
-LETTER_TOPIC = {
-    "errors.deadletterqueue.group.enable": "true",
-    "retention.ms": "-1",
-    "retention.bytes": "-1",
-    "cleanup.policy": "delete",
-}
 
 
 class Queue:
@@ -46,35 +37,9 @@ class Queue:
             raise TypeError(f'dead_letters must name a topic, such as "dlq.{name}", or be False')
 
     def declare(self, nodes: Nodes, stopped: Callable[[], bool]) -> Operation[None]:
-        def put(**members: object) -> Operation[httpx.Response]:
-            return nodes._send(
-                "PUT", self._resource, {"topics": [self.topic], "configs": self._configs, **members}, stopped=stopped
-            )
-
-        try:
-            response = yield from (put(deadLetters=self._letters) if self._letters else put())
-        except RejectedError as error:
-            if not self._letters or error.status != 400 or "deadLetters" not in str(error):
-                raise
-            response = yield from self._declare_with_configs(nodes, put)
+        body: dict[str, object] = {"topics": [self.topic], "configs": self._configs}
+        if self._letters:
+            body["deadLetters"] = self._letters
+        response = yield from nodes._send("PUT", self._resource, body, stopped=stopped)
         for warning in response.json().get("warnings") or ():
             logger.warning("%s", warning)
-
-    def _declare_with_configs(self, nodes: Nodes, put: Callable[..., Operation[httpx.Response]]) -> Operation[httpx.Response]:
-        """Sets up dead letters on a node before release 0.5, which leaves that to its clients."""
-        configs = {**self._configs, DEAD_LETTERS: self._letters}
-        try:
-            existing = (yield from nodes._send("GET", self._resource)).json()
-        except RejectedError as error:
-            if error.status != 404:
-                raise
-            existing = {}
-        if not existing.get("deadLetterTopic"):  # Otherwise an operator may have turned the copies off.
-            configs.setdefault("errors.deadletterqueue.copy.record.enable", "true")
-        try:
-            return (yield from put(configs=configs))
-        except RejectedError as error:
-            if error.kind != "no-dead-letter-topic":
-                raise
-        yield from create_topic(nodes, self._letters, None, LETTER_TOPIC)
-        return (yield from put(configs=configs))

@@ -7,7 +7,6 @@ import asyncio
 import atexit
 import math
 import os
-import random
 import threading
 import time
 from concurrent.futures import BrokenExecutor, Future
@@ -211,10 +210,7 @@ class Worker:
         is_closing = self._nodes._closed and not isinstance(error, HandlerTimeout)
         if not is_rejected and (is_closing or await self._shares_breakage(job, error)):
             # The error makes the queue deliver each job alone, so that one that kills its process can be told from the others.
-            with suppress(StelaError):
-                return await self._acknowledge({"return": [receipt], "errors": {receipt: describe(error)}})
-            # An earlier release rejects that request, so the jobs at least come back at different times.
-            return await self._outcomes.settle(receipt, "return", retryAfter=round(random.uniform(1, 5), 3))
+            return await self._outcomes.settle(receipt, "return", errors=describe(error))
         await self._outcomes.settle(receipt, "reject" if is_rejected else "release", errors=describe(error))
 
     async def _shares_breakage(self, job: Job, error: BaseException) -> bool:

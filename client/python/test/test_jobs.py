@@ -91,18 +91,6 @@ class Jobs(Case):
         status = api.get("/v1/queues/" + self.name).json()
         self.assertEqual((status["accepted"], status["backlog"]), (1, 1))
 
-    def test_dead_letters_on_an_earlier_release(self) -> None:
-        proxy, copies = Proxy(self), "errors.deadletterqueue.copy.record.enable"
-        unknown = {"detail": 'unknown field "deadLetters"'}
-        proxy.respond = lambda request: (
-            httpx.Response(400, json=unknown) if b"deadLetters" in request.content else api.send(request)
-        )
-        self.topic = self.connect(proxy.address).topic(self.name)
-        for given, wanted in ({}, "true"), ({copies: "false"}, "false"), ({}, "false"):
-            self.work(0, dead_letters="dlq.own." + self.name, configs=given)
-            self.assertEqual(configs("/queues/" + self.name)[copies], wanted)
-        self.assertEqual(configs("/topics/dlq.own." + self.name)["retention.ms"], "-1")
-
     @both
     def test_job_that_outlasts_the_drain_is_renewed_and_accepted(self) -> None:
         def block(message: Any) -> None:

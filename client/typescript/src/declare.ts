@@ -31,28 +31,8 @@ export async function declareQueue(connection: Connection, name: string, topic: 
     'share.retry.backoff.max.ms': maxBackoff === undefined ? undefined : milliseconds('maxBackoff', maxBackoff, 1),
     [deadLetterTopic]: deadLetters === false ? '' : deadLetters,
   });
-  const path = `/queues/${segment(name)}`;
-  const put = async (settings: object) => {
-    const { text } = await connection.send({ method: 'PUT', path, body: { topics: [topic], ...settings }, signal });
-    for (const warning of JSON.parse(text).warnings ?? []) connection.warn(`stela: ${warning}`);
-  };
-  if (!deadLetters) return put({ configs });
-  try {
-    return await put({ deadLetters, configs: { ...configs, [deadLetterTopic]: undefined } });
-  } catch (error) {
-    if (!(error instanceof RejectedError && error.status === 400 && error.message.includes('deadLetters'))) throw error;
-  }
-
-  // A node of release 0.4 does not know the member, so the client does the node's work.
-  const queue = await connection.send({ path, signal }).catch((error) => {
-    if (!(error instanceof RejectedError && error.status === 404)) throw error;
-  });
-  if (!queue || !JSON.parse(queue.text).deadLetterTopic) configs['errors.deadletterqueue.copy.record.enable'] ??= 'true';
-  try {
-    await put({ configs });
-  } catch (error) {
-    if (!isKind(error, 'no-dead-letter-topic')) throw error;
-    await declareTopic(connection, deadLetters, { 'errors.deadletterqueue.group.enable': 'true', 'retention.ms': '-1', 'retention.bytes': '-1', 'cleanup.policy': 'delete' });
-    await put({ configs });
-  }
+  // The member deadLetters also creates the topic, which the config would not.
+  const settings = deadLetters ? { deadLetters, configs: { ...configs, [deadLetterTopic]: undefined } } : { configs };
+  const { text } = await connection.send({ method: 'PUT', path: `/queues/${segment(name)}`, body: { topics: [topic], ...settings }, signal });
+  for (const warning of JSON.parse(text).warnings ?? []) connection.warn(`stela: ${warning}`);
 }

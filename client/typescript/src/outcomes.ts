@@ -50,11 +50,11 @@ export class Outcomes {
     } catch (error) {
       // A stale receipt does not affect the others, but any other rejection concerns the whole request.
       const status = error instanceof RejectedError && error.kind !== 'stale-receipt' ? error.status : 0;
-      const { receipt, outcome, details } = batch[0]!;
+      const { receipt, details } = batch[0]!;
       if (status && batch.length > 1) {
         await Promise.all(batch.map((one) => this.#send([one])));
-      } else if ([400, 413, 501].includes(status) && (details || outcome === 'return')) { // An earlier release takes nothing else.
-        await this.#send([{ receipt, outcome: outcome === 'return' ? 'release' : outcome }]);
+      } else if (status === 400 && details?.retryAfter !== undefined) { // The record would expire first, so the back-off applies.
+        await this.#send([{ receipt, outcome: 'release' }]);
       } else {
         this.warn(`stela: ${batch.length > 1 ? 'messages' : 'a message'} may be delivered again: ${error}`);
       }

@@ -129,8 +129,6 @@ func (r *BuiltInRegistry) Call(ctx context.Context, method, path string, body, r
 
 func explainRegistryError(status *client.StatusError) error {
 	switch {
-	case status.Kind == "no-route":
-		return Reword(ErrRegistryOff, "the node runs a release without a schema registry; finish the upgrade")
 	case status.Kind == "404": // A missing subject, version or schema has a longer code.
 		return ErrRegistryOff
 	case status.Status == http.StatusNotImplemented:

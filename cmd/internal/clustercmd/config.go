@@ -206,9 +206,6 @@ func (c *clusterConfig) change(ctx context.Context, set command.Assignments, uns
 			return command.WithHint(fmt.Errorf("%s is static, so it cannot change while a node runs", name),
 				"change it in the flags or the config file of 'stela serve', and restart the nodes one at a time")
 		}
-		if nodes := nodesThatIgnore(all, name); len(set) > 0 && len(nodes) > 0 {
-			return command.WithHint(fmt.Errorf("%s is unknown to node %s", name, cli.JoinNumbers(nodes)), "upgrade all nodes before you set it")
-		}
 	}
 	change := topiccmd.ConfigChange{Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig, Set: set, Remove: unset}
 	if c.node != "" {
@@ -235,27 +232,6 @@ func (c *clusterConfig) change(ctx context.Context, set command.Assignments, uns
 		c.WarnNoEffect(ctx, cl, kmsg.ConfigResourceTypeBroker, c.node)
 	}
 	return c.PrintDone("CONFIG", status, names, nil)
-}
-
-// nodesThatIgnore returns the nodes that do not know a config which other nodes know. A node of an earlier release
-// would store it as a plug-in's, and describes it as sensitive from then on.
-func nodesThatIgnore(all map[string][]BrokerConfig, name string) (nodes []int32) {
-	var knowing []int32
-	for _, v := range all[name] {
-		if !v.Sensitive {
-			knowing = append(knowing, v.Nodes...)
-		}
-	}
-	if len(knowing) == 0 {
-		return nil
-	}
-	for _, values := range all {
-		for _, v := range values {
-			nodes = append(nodes, v.Nodes...)
-		}
-	}
-	slices.Sort(nodes)
-	return slices.DeleteFunc(slices.Compact(nodes), func(node int32) bool { return slices.Contains(knowing, node) })
 }
 
 // warnOtherValue warns about a value that stays in force although the user may expect otherwise.

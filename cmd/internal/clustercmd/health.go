@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -25,12 +24,12 @@ const (
 
 // A healthReport is the part of /v1/cluster/health that is printed, and the verdict on it.
 type healthReport struct {
-	Safe         bool    `json:"safe"`
-	WaitsFor     string  `json:"waitsFor,omitempty"`
-	Status       string  `json:"status"`
-	Summary      string  `json:"summary"`
-	NextStep     string  `json:"nextStep,omitempty"`
-	FeatureLevel *uint32 `json:"featureLevel,omitempty"` // Releases before 0.5 do not tell it.
+	Safe         bool   `json:"safe"`
+	WaitsFor     string `json:"waitsFor,omitempty"`
+	Status       string `json:"status"`
+	Summary      string `json:"summary"`
+	NextStep     string `json:"nextStep,omitempty"`
+	FeatureLevel uint32 `json:"featureLevel"`
 	Nodes        []struct {
 		Node      int32    `json:"node"`
 		State     string   `json:"state"`
@@ -133,15 +132,11 @@ func (c *clusterHealth) run(ctx context.Context) error {
 
 // checkHealth returns the report of the first node that has one, and an error unless it is safe.
 func checkHealth(ctx context.Context, api *cli.NodeAPI) (*healthReport, error) {
-	addresses := slices.Clone(api.Named)
 	var failure error
-	for i := 0; i < len(addresses); i++ {
+	for _, address := range api.Named {
 		limited, cancel := context.WithTimeout(ctx, healthTimeout)
 		report := &healthReport{}
-		_, err := api.GetJSON(limited, addresses[i], "/v1/cluster/health", report)
-		if cli.HTTPStatus(err) == http.StatusNotFound {
-			addresses, err = addPeers(limited, api, addresses[i], addresses)
-		}
+		_, err := api.GetJSON(limited, address, "/v1/cluster/health", report)
 		cancel()
 		switch {
 		case err == nil:
@@ -152,27 +147,11 @@ func checkHealth(ctx context.Context, api *cli.NodeAPI) (*healthReport, error) {
 			return report, err
 		case cli.IsRejectedLogin(err):
 			return nil, err
-		case failure == nil || errors.Is(failure, errNoHealth):
+		case failure == nil:
 			failure = err
 		}
 	}
 	return nil, failure
-}
-
-var errNoHealth = errors.New("no node that responds is new enough to report the cluster's health")
-
-// addPeers adds the other nodes to addresses, because a node of an older release has no report.
-func addPeers(ctx context.Context, api *cli.NodeAPI, older string, addresses []string) ([]string, error) {
-	var view cli.ClusterView
-	if _, err := api.GetJSON(ctx, older, "/v1/cluster", &view); err != nil {
-		return addresses, err
-	}
-	for _, node := range view.Nodes {
-		if _, address := node.Addresses(older); address != "" && !slices.Contains(addresses, address) {
-			addresses = append(addresses, address)
-		}
-	}
-	return addresses, command.WithHint(errNoHealth, "name an upgraded node with --http, or use 'stela cluster status'")
 }
 
 // obstacle returns why no node may be stopped now, or nil. It ignores the summary, which also
@@ -229,19 +208,16 @@ func (r *healthReport) tables() []*command.Table {
 // holders returns the nodes whose flag keeps the feature level where it is.
 func (r *healthReport) holders() (nodes []int32) {
 	for _, n := range r.Nodes {
-		if n.HeldLevel != 0 && r.FeatureLevel != nil && n.HeldLevel <= *r.FeatureLevel {
+		if n.HeldLevel != 0 && n.HeldLevel <= r.FeatureLevel {
 			nodes = append(nodes, n.Node)
 		}
 	}
 	return nodes
 }
 
-// addLevel adds a row with the feature level, if that is known.
-func addLevel(t *command.Table, level *uint32, holders []int32) {
-	if level == nil {
-		return
-	}
-	text := fmt.Sprint(*level)
+// addLevel adds a row with the feature level.
+func addLevel(t *command.Table, level uint32, holders []int32) {
+	text := fmt.Sprint(level)
 	if len(holders) > 0 {
 		var names []string
 		for _, node := range holders {

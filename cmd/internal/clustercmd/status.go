@@ -153,7 +153,7 @@ func addReleases(ctx context.Context, g *cli.Globals, status *clusterStatus) {
 	if report == nil {
 		return
 	}
-	status.FeatureLevel, status.LevelHeldBy = report.FeatureLevel, report.holders()
+	status.FeatureLevel, status.LevelHeldBy = &report.FeatureLevel, report.holders()
 	for _, reported := range report.Nodes {
 		if i := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.Node == reported.Node }); i >= 0 {
 			status.Nodes[i].Version, status.Nodes[i].distance = reported.Version, reported.distance
@@ -229,9 +229,10 @@ func (s clusterStatus) tables() []*command.Table {
 	head.Add("partitions", s.Partitions)
 	head.Add("without leader", s.Leaderless)
 	head.Add("under-replicated", s.UnderReplicated)
-	addLevel(head, s.FeatureLevel, s.LevelHeldBy)
-	if s.FeatureLevel == nil {
-		head.Add("feature level", "unknown; name a node of release 0.5 or later with --http")
+	if s.FeatureLevel != nil {
+		addLevel(head, *s.FeatureLevel, s.LevelHeldBy)
+	} else {
+		head.Add("feature level", "unknown; name a node with --http")
 	}
 	if s.WaitsFor != "" {
 		head.Add("waits for", s.WaitsFor)

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"maps"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -20,8 +19,6 @@ func ListConsumerGroups(ctx context.Context, adm *kadm.Client) (kadm.ListedGroup
 // ListQueues returns the sorted names of the queues.
 func ListQueues(ctx context.Context, adm *kadm.Client) ([]string, error) {
 	groups, err := ListGroups(ctx, adm, "share")
-	// A node of an older release may ignore the type.
-	maps.DeleteFunc(groups, func(_ string, g kadm.ListedGroup) bool { return g.ProtocolType != "share" })
 	return groups.Groups(), err
 }
 

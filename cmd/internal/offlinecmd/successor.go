@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// A successor is the running cluster that has taken over. It gets only requests that release 0.6.0 knows too.
+// A successor is the running cluster that has taken over.
 type successor struct {
 	kafka   *kgo.Client
 	library *client.Client

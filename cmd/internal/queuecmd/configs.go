@@ -76,7 +76,7 @@ func (q *queueConfigFlags) changes() (set map[string]string, unset []string, err
 	}
 	for _, name := range q.unset {
 		if name == deadLettersFlag {
-			unset = append(unset, deadLetterCopyConfig)
+			unset = append(unset, deadLetterCopyConfig, copyErasableConfig)
 		}
 		if config, isFlag := queueConfigOf[name]; isFlag {
 			name = config

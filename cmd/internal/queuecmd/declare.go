@@ -72,9 +72,6 @@ func (c *queueDeclare) run(ctx context.Context, name string) error {
 	if err := c.checkExisting(ctx, name, config.Unset); err != nil {
 		return err
 	}
-	if slices.Contains(c.configs.unset, deadLettersFlag) { // Older nodes do not list this config, so it skips the check.
-		config.Unset = append(config.Unset, copyErasableConfig)
-	}
 	var warnings []string
 	err = c.call(ctx, func(ctx context.Context) (err error) {
 		warnings, err = c.cl.Queue(name).Declare(ctx, config)

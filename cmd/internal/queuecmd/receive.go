@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -219,11 +218,6 @@ func (c *queueReceive) settle(ctx context.Context, shown, unseen []client.Messag
 	var stale []string
 	err := c.call(ctx, func(ctx context.Context) (err error) {
 		stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
-		if rejection, ok := errors.AsType[*client.StatusError](err); ok && rejection.Status == http.StatusBadRequest && len(unseen) > 0 {
-			// A node of an earlier release cannot take messages back.
-			outcomes.Release, outcomes.Return = append(outcomes.Release, outcomes.Return...), nil
-			stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
-		}
 		return err
 	})
 	if err != nil {

@@ -2,7 +2,6 @@ package streamcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -70,9 +69,6 @@ func (c *streamList) run(ctx context.Context, topic string) error {
 		ctx, cancel := context.WithTimeout(ctx, c.timeout)
 		page, next, err := cl.ListStreams(ctx, topic, request)
 		cancel()
-		if rejection, ok := errors.AsType[*client.StatusError](err); ok && rejection.Kind == "no-route" {
-			return command.WithHint(err, "the node runs a release that cannot list streams; upgrade it, or name another node with --http")
-		}
 		if err != nil {
 			return explainStream(err)
 		}

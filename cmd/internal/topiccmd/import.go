@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -142,10 +141,6 @@ func (c *topicImport) callAPI(ctx context.Context, cluster *transfer.Cluster, me
 			return lines == nil && attempts >= len(api.Named), err
 		case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 			return false, err
-		case http.StatusBadRequest:
-			if strings.Contains(err.Error(), "unknown field") {
-				err = fmt.Errorf("the node at %s runs an older release, which cannot truncate copied streams; finish the upgrade", request.URL.Host)
-			}
 		}
 		return true, err
 	})

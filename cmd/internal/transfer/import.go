@@ -121,7 +121,7 @@ func (j *job) checkSource(ctx context.Context) error {
 	return nil
 }
 
-const offsetsNeed = "they keep them only in a new topic with the same partitions, once all nodes are upgraded"
+const offsetsNeed = "they keep them only in a new topic with the same partitions"
 
 func (j *job) canKeepOffsets() bool {
 	s := &j.survey
@@ -239,7 +239,7 @@ func (j *job) write(ctx context.Context) error {
 		return w.add(ctx, partition, r)
 	})
 	if err == nil {
-		err = w.finish(ctx)
+		err = w.flushAll(ctx)
 	}
 	if err != nil {
 		return err

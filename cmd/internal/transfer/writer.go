@@ -78,21 +78,6 @@ func (w *writer) flushAll(ctx context.Context) error {
 	return nil
 }
 
-// finish sends the rest. A node of an earlier release takes a copy for an ordinary batch and may drop
-// an event whose id is repeated, which only the partition's end shows.
-func (w *writer) finish(ctx context.Context) error {
-	if err := w.flushAll(ctx); err != nil || w.producer == nil {
-		return err
-	}
-	ends, err := w.Library.EndOffsets(ctx, w.Topic)
-	for partition, sent := range w.sent {
-		if err == nil && ends.Offset(w.Topic, int32(partition)) < w.ends[partition]+sent {
-			err = fmt.Errorf("partition %d has dropped events with repeated ids; upgrade all nodes, and use a new name", partition)
-		}
-	}
-	return err
-}
-
 func (w *writer) flush(ctx context.Context, partition int32) error {
 	b := w.batches[partition]
 	err := Retry(ctx, func(ctx context.Context) (final bool, err error) {

@@ -2,7 +2,6 @@ package notification
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -26,9 +25,8 @@ const (
 
 // Why the service waits.
 const (
-	waitsForStart   = "the queue is not declared yet"
-	waitsForUpgrade = "queues need a newer release on every node; finish the upgrade"
-	waitsForAccess  = "the service's user needs Read and AlterConfigs on group " + Queue + ", Read on topic " + event.OrderEvents +
+	waitsForStart  = "the queue is not declared yet"
+	waitsForAccess = "the service's user needs Read and AlterConfigs on group " + Queue + ", Read on topic " + event.OrderEvents +
 		" and Create and Read on topic " + DeadLetters + "; see 'stela acl allow'"
 	waitsForOther = "the cluster rejects the queue; see the service's log"
 )
@@ -102,8 +100,6 @@ func (s *Service) keepWorking(ctx context.Context) {
 
 func reasonOf(err error) string {
 	switch {
-	case errors.Is(err, client.ErrOldNode):
-		return waitsForUpgrade
 	case client.IsDenied(err):
 		return waitsForAccess
 	case client.IsUnknownTopic(err), client.IsUnknownQueue(err): // The other services create the topic.

@@ -121,5 +121,5 @@ func (c Claim) isServing(ctx context.Context, at provider.Registration) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	status, err := provider.NewClient(at.Address, c.Client.Dial, c.Client.Security).Status(ctx)
-	return err == nil && status.Service == Name && (status.Ledger == "" || status.Ledger == at.ID) // the release with feature level 0 does not report the ledger
+	return err == nil && status.Service == Name && status.Ledger == at.ID
 }

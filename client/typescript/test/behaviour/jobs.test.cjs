@@ -28,9 +28,8 @@ test('a delay is not ignored in silence', async () => {
   await expect(topic.send(3, { delay: hour })).rejects.toMatchObject({ kind: 'delay-ignored' });
 });
 
-test.each([false, true])('back-off and dead letters are options (the node rejects deadLetters: %s)', async (isOld) => {
-  const { topic, name, proxy } = await watched({ retention: hour });
-  proxy.before = ({ body }, response) => isOld && body.includes('deadLetters') && response.writeHead(400).end('{"detail":"unknown member deadLetters"}');
+test('back-off and dead letters are options', async () => {
+  const { topic, name } = await watched({ retention: hour });
   const [deadLetters, copies] = [`dlq.own-${name}`, 'errors.deadletterqueue.copy.record.enable'];
   await topic.send(1);
   await take(topic, 1, () => Promise.reject(new Reject()), { backoff: 5, maxBackoff: 50, deadLetters });
