@@ -16,9 +16,6 @@ import (
 func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
 	var entries []checkpoints.Entry
 	d, recorded := l.definition, l.Reactions()
-	if len(d.reactions()) > 0 {
-		entries = append(entries, beginRollout(l.Log, partitions, l.now())...)
-	}
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]
 		declared, known := recorded[r]

@@ -99,7 +99,7 @@ func (e *env) probeReplay(ctx context.Context, topic string) error {
 // needsHistory reports whether the checkpoints leave open what a migration has to correct. Only the causes of all
 // streams can tell that.
 func (d *division) needsHistory() bool {
-	routes, rollout := d.shared.Routes(), d.shared.Rollout()
+	routes := d.shared.Routes()
 	if d.shared.denied.Load() {
 		return true
 	}
@@ -111,7 +111,7 @@ func (d *division) needsHistory() bool {
 			return true
 		}
 	}
-	return rollout != nil && rollout.Since != nil
+	return false
 }
 
 // check asks for a new session if a term needs all partitions after all. d may be nil.

@@ -37,9 +37,6 @@ func (m *migration) takeOver(ctx context.Context, t *term, local client.Offsets)
 	if len(t.owned) == 0 {
 		return nil
 	}
-	if err := m.endRollout(ctx, t); err != nil {
-		return err
-	}
 	m.shared.loadTracks(t)
 	end, err := m.topics.awaitEndOffsets(ctx, m.topics.inputs(), local)
 	if err != nil {

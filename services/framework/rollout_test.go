@@ -51,29 +51,6 @@ func (b *bank) becomeOld() (leave func()) {
 	return func() { cancel(); wait.Wait() }
 }
 
-func TestWalletsAddAReactionWithTheUpgrade(t *testing.T) {
-	withBank(t, func(b *bank) {
-		for _, key := range walletKeys {
-			b.send(key, "move", 1)
-			b.send(key, "pay", 2)
-		}
-		b.up(b.wallets())
-		leave := b.becomeOld()
-		b.up(b.paying(nil))
-		b.up(b.paying(nil))
-		for _, key := range walletKeys {
-			b.send(key, "pay", 5)
-			b.send(key, "move", -3) // The old instance refuses it.
-		}
-		b.writeOldCheckpoints(nil)
-		b.expect("1", walletKeys...)
-		leave()
-		b.expect("1 5", walletKeys...)
-		b.up(b.paying(nil))
-		b.expect("1 5", walletKeys...)
-	})
-}
-
 func TestWalletsKeepTheRefusalsOfAReactionWithoutEffects(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.up(b.paying(nil))

@@ -65,7 +65,6 @@ func TestRecordFormat(t *testing.T) {
 		`drop/i/0/4/0 {"drop":{"topic":"in","partition":0,"offset":4,"topicId":"i"}}`:          {Drop: &Drop{RecordPosition: at(4), TopicID: "i"}},
 		`reaction/in "x" {"reaction":{"topic":"in","type":"x","added":true}}`:                  {Reaction: &DeclaredReaction{Reaction: r, Added: true}},
 		`routes {"routes":{"id":"r","topicId":"o"}}`:                                           {Routes: &Routes{"r", "o"}},
-		`rollout {"rollout":{"since":null}}`:                                                   {Rollout: &Rollout{}},
 		`length {"length":{"topic":"own","id":"o","events":9}}`:                                {Length: &TopicLength{"own", "o", 9}},
 	} {
 		record, err := entry.Record("t")

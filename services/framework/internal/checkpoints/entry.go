@@ -20,7 +20,6 @@ type Entry struct {
 	Event      *DeclaredEvent      `json:"event,omitempty"`
 	Release    *deploy.Description `json:"release,omitempty"`
 	Routes     *Routes             `json:"routes,omitempty"`
-	Rollout    *Rollout            `json:"rollout,omitempty"`
 	Length     *TopicLength        `json:"length,omitempty"`
 	Loss       *Loss               `json:"loss,omitempty"`
 	Instance   *Instance           `json:"instance,omitempty"`
@@ -77,15 +76,6 @@ type Routes struct {
 	TopicID string `json:"topicId"` // of the service
 }
 
-// A Rollout replaces instances that have not recorded their reactions. Until it ends, nothing says
-// whether they decide on a reaction's inputs or pass over them.
-type Rollout struct {
-	// Since is how far those instances were when the first new one started; nil once they are gone.
-	Since *Checkpoint `json:"since"`
-	// After is a time before all later decisions. The times of inputs come from other clocks.
-	After time.Time `json:"after,omitzero"`
-}
-
 // A TopicLength counts the events of the service's topic. It outlives the topic, and so shows that a
 // restored one is too short. It is only a lower bound, because it is published after the events.
 type TopicLength struct {
@@ -127,8 +117,6 @@ func (e Entry) key() []byte {
 		return []byte("loss")
 	case e.Settled != nil:
 		return []byte("settled")
-	case e.Rollout != nil:
-		return []byte("rollout")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }

@@ -21,7 +21,6 @@ import (
 type Log struct {
 	dropped atomic.Int64 // the size of drops, which each input asks for
 	routes  atomic.Pointer[Routes]
-	rollout atomic.Pointer[Rollout]
 
 	mu          sync.Mutex // guards all below
 	checkpoints map[Track]Checkpoint
@@ -94,9 +93,6 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
 	}
-	if entry.Rollout != nil {
-		l.rollout.Store(entry.Rollout)
-	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true
 		l.dropped.Store(int64(len(l.drops)))
@@ -145,9 +141,6 @@ func (l *Log) EarlierEvents() map[string]deploy.Members {
 
 // Routes returns the newest announcement of routes, or nil.
 func (l *Log) Routes() *Routes { return l.routes.Load() }
-
-// Rollout returns the newest record of a rollout, or nil.
-func (l *Log) Rollout() *Rollout { return l.rollout.Load() }
 
 // Drops returns the number of drops, which only grows.
 func (l *Log) Drops() int64 { return l.dropped.Load() }
