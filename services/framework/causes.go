@@ -16,11 +16,10 @@ import (
 // commandOrigin is the origin of every input that is not a record of an input topic.
 const commandOrigin = "command"
 
-// causeOf returns the cause under which an input is remembered, and false for an input that may
-// take effect repeatedly: one without an id, or the outcome of a plain Effect, which has the id of
-// the call's cause.
+// causeOf returns the cause under which an input is remembered, and false for an input without an id,
+// which may take effect repeatedly.
 func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
-	if in.Outcome || in.ID == "" {
+	if in.ID == "" {
 		return state.Cause{}, false
 	}
 	cause := state.Cause{Stream: stream, ID: in.ID, Origin: commandOrigin}
@@ -81,7 +80,7 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	origin, found := r.LastHeader("ce_" + originAttribute)
 	storeWatermarks(tx, r, e.Stream)
 	if !found && e.ID == event.StepID(c.definition.StoredName(), e.Type, e.Stream) {
-		// The event records the outcome of a plain Effect, which has the id of the call's cause.
+		// A version up to 0.7 has recorded the outcome of a plain Effect, which has the id of the call's cause.
 		return
 	}
 	if string(origin) == commandOrigin {

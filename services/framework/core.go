@@ -267,16 +267,14 @@ func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *I
 	case c.isErased(tx, d.Topic, stream):
 		decision = Reject(RefusalErased)
 	case in.record != nil && d.streamFor(in.StoredEvent) == "": // Only another release reacts to it.
-	case in.record != nil && d.streamFor(in.StoredEvent) != stream: // A plain Definition would read the wrong state.
+	case in.record != nil && d.streamFor(in.StoredEvent) != stream:
 		err = errors.New("another release has chosen this stream for it: run that release, or drop the input")
 	case d.keys != nil:
 		if decision, err = d.decideWithKeys(ctx, d.keys, tx, in.StoredEvent, now); ctx.Err() != nil {
 			return decision, context.Cause(ctx) // The input is not to blame, so it must not be parked.
 		}
-	case d.decideAt != nil:
-		decision, err = d.decideAt(tx, in.StoredEvent, now)
 	default:
-		decision = d.decide(tx, in.StoredEvent)
+		decision, err = d.decideAt(tx, in.StoredEvent, now)
 	}
 	if err != nil {
 		return decision, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
@@ -294,9 +292,6 @@ func (c *Core) draftEvent(in *Input, stream, id string, data event.Event) event.
 		Topic: c.definition.Topic, Partition: -1, Offset: -1, Stream: stream,
 		ID: id, Type: data.EventType(), Source: event.Source(c.definition.StoredName()),
 		Correlation: in.Correlation, Causation: in.ID, TraceParent: in.TraceParent, Data: data,
-	}
-	if in.Outcome {
-		e.ID = event.StepID(c.definition.StoredName(), e.Type, stream)
 	}
 	if e.Correlation == "" {
 		e.Correlation = in.ID

@@ -54,10 +54,8 @@ type Definition struct {
 
 	// streamOf returns the stream of Topic that an input may lead to an append to, "" if the input is irrelevant.
 	streamOf func(in event.StoredEvent) string
-	// decide returns the decision on an input, given the state of that stream. It must not write to tx.
-	decide func(tx *state.Tx, in event.StoredEvent) Decision
-	// decideAt is used instead of decide if it is set. It also gets the time of the decision. An error
-	// has the effect of a panic: a command fails, and an input of a topic is parked.
+	// decideAt returns the decision on an input at a time, given the state of that stream. It must not write to tx.
+	// An error has the effect of a panic: a command fails, and an input of a topic is parked.
 	decideAt func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
 	effects  []Effect
 
@@ -160,9 +158,6 @@ func Reject(reason string) Decision { return Decision{Aside: reason} }
 // An Input is what a decision is taken on: a record of an input topic, a command, or the outcome of a call.
 type Input struct {
 	event.StoredEvent
-	// Outcome says that the input is the outcome of a call. The ids of the resulting events are then derived from their
-	// type and stream instead of the cause.
-	Outcome bool
 
 	record    *client.Record // nil for commands, timers and outcomes
 	partition string         // as in a watermark; "" if the input has no position
@@ -173,7 +168,7 @@ type Input struct {
 
 // An Intent is an external call that the log says is to be made.
 type Intent struct {
-	Stream string // the stream for the outcome, and the call's idempotency key
+	Stream string // the stream for the outcome
 	// Cause is the event that caused the call. Its ID, Correlation and TraceParent are passed on.
 	Cause event.StoredEvent
 	Row   any // data for Call
@@ -181,14 +176,14 @@ type Intent struct {
 	isSettled bool // The log has the response or the failure, which Call returns without an attempt.
 }
 
-// An Effect makes the calls that are pending according to the state. A call is repeated until its outcome is in the
-// log, so the other side must support idempotency keys.
+// An Effect has the limits of a NewCall. A call is repeated until its outcome is in the log, so the other side must
+// support idempotency keys. NewCall sets Name, Pending and Call, with which package frameworktest makes the calls.
 type Effect struct {
 	// Name is used in logs and metrics.
 	Name string
 	// Pending returns at most limit intents, ordered by stream, after the given stream ("" is the start).
 	Pending func(tx *state.Tx, after string, limit int) []Intent
-	// Call makes one call. Its outcome is passed to Decide as the Data of an input. After an error the outcome is
+	// Call makes one call, and Input turns its outcome into an input. After an error the outcome is
 	// unknown and the call is made again later. A *web.Problem below 500 and ErrUndecided show that the other side
 	// works; any other error may open the circuit breaker.
 	Call func(ctx context.Context, intent Intent) (event.Event, error)

@@ -44,8 +44,7 @@
 //
 // A command is recognized by its stream and id, and an input of a topic also by that topic and its
 // key. A repeat also has the same type and data: another input is new, and another command fails with [ErrKeyReused].
-// Only the ids of inputs that led to events are remembered. The outcomes of a plain Effect are not, so
-// Decide must check the state for them. Each command gets its own [Result]. Before a service rejects an
+// Only the ids of inputs that led to events are remembered. Each command gets its own [Result]. Before a service rejects an
 // input or does nothing about it, it confirms at the log that its state is current.
 //
 // A record whose source is not the Writer of its topic is foreign. Fold never gets it, and Decide

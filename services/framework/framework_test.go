@@ -62,11 +62,11 @@ func toy() Definition {
 			return nil
 		},
 		streamOf: func(in event.StoredEvent) string { return "s" },
-		decide: func(tx *state.Tx, in event.StoredEvent) Decision {
+		decideAt: func(tx *state.Tx, in event.StoredEvent, _ time.Time) (Decision, error) {
 			if n, _ := count.Get(tx, "s"); n >= 3 {
-				return Reject("enough")
+				return Reject("enough"), nil
 			}
-			return Append(event.PaymentRefundRequested{OrderID: "s", Reason: in.ID}, event.PaymentRefunded{OrderID: "s"})
+			return Append(event.PaymentRefundRequested{OrderID: "s", Reason: in.ID}, event.PaymentRefunded{OrderID: "s"}), nil
 		},
 	}
 }
@@ -153,10 +153,6 @@ func TestDecide(t *testing.T) {
 	retry, err := c.Decide("s", inputs, now.Add(time.Hour))
 	if err != nil || retry.Events[0].ID != draft.Events[0].ID || retry.Events[1].ID != draft.Events[1].ID {
 		t.Errorf("the same decision has other ids: %v", err)
-	}
-	outcome, err := c.Decide("s", []Input{{ID: "first", Outcome: true}}, now)
-	if err != nil || outcome.Events[0].ID != event.StepID(event.Payment, "payment.refund_requested", "s") {
-		t.Errorf("the id of an outcome: %+v, %v", outcome.Events, err)
 	}
 	if v, _ := c.Version("s"); v != 0 {
 		t.Errorf("a draft changed the state: version %d", v)

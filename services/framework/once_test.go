@@ -34,15 +34,15 @@ func hall() Definition {
 			}
 			return "s"
 		},
-		decide: func(tx *state.Tx, in event.StoredEvent) Decision {
+		decideAt: func(tx *state.Tx, in event.StoredEvent, _ time.Time) (Decision, error) {
 			taken, _ := takenSeats.Get(tx, "s")
 			switch after := taken + in.Data.(seatsMoved).N; {
 			case after > 5:
-				return Reject("full")
+				return Reject("full"), nil
 			case after < 0:
-				return NoEvents()
+				return NoEvents(), nil
 			}
-			return Append(in.Data)
+			return Append(in.Data), nil
 		},
 		Fold: func(tx *state.Tx, e event.StoredEvent) error {
 			taken, _ := takenSeats.Get(tx, e.Stream)
@@ -114,12 +114,12 @@ func (h hallInstance) batch(inputs ...Input) (described []string) {
 	}()
 	defer func() { cancel(); <-stopped }()
 	started := false
-	h.core.definition.decide = func(tx *state.Tx, in event.StoredEvent) Decision {
+	h.core.definition.decideAt = func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 		if !started {
 			started = true
 			close(decided)
 		}
-		return hall().decide(tx, in)
+		return hall().decideAt(tx, in, now)
 	}
 	var tasks []task
 	for _, in := range inputs {
@@ -196,16 +196,6 @@ func TestEqualIDsOfDifferentOriginsAreDifferentCauses(t *testing.T) {
 	if len(ids) != 4 {
 		t.Errorf("4 events have %d different ids", len(ids))
 	}
-}
-
-// An outcome has the id of the event that caused the call, which may be an input as well.
-func TestOutcomesAreNotCauses(t *testing.T) {
-	h := newHallInstance(t, hallLog(t))
-	outcome := moveSeats("a", 1)
-	outcome.Outcome = true
-	h.expect(h.batch(outcome), "versions 0-0 at 0")
-	h.expect(h.batch(moveSeats("a", 1)), "versions 1-1 at 1")
-	h.expect(h.batch(outcome), "versions 2-2 at 2")
 }
 
 // A release that does not remember causes leaves a hole, whether it ran first or after a rollback.

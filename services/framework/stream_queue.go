@@ -55,7 +55,7 @@ type task struct {
 
 func (t *task) isCommand() bool {
 	_, isResponse := t.input.response()
-	return t.input.record == nil && !t.input.Outcome && !isResponse
+	return t.input.record == nil && !isResponse
 }
 
 // streamQueues pass each stream its tasks in order.

@@ -53,7 +53,7 @@ func (c *Core) TimersBefore(stream string, in Input, now time.Time) iter.Seq2[In
 	return func(yield func(Input, error) bool) {
 		turn := timers.Turn{At: now}
 		switch _, isResponse := in.response(); {
-		case isResponse, in.Outcome:
+		case isResponse:
 			return
 		case in.record != nil:
 			turn = in.recordTurn(now)
