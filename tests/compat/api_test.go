@@ -16,32 +16,30 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 const module = "github.com/stela-db/stela/"
 
-// TestAPI type-checks a program against this tree that uses every constant, variable, function,
-// type, field and method of the previous release with the type that it had. Unlike a list of names,
+// TestAPI type-checks a program against this tree that uses every constant, variable, function, type,
+// field and method of the API with the type that it had at the last -remake. Unlike a list of names,
 // it also notices a changed signature, a renamed embedded type and a new method in an interface.
 // Each line ends with a comment that has the name that it uses, in the form of TestNames.
 func TestAPI(t *testing.T) {
 	const listed = "testdata/api.txt"
+	packages := loadPackages(t)
 	if *remake {
-		p := program{imports: map[string]bool{}, uses: map[string]bool{}}
-		packages := loadPackages(t, testprogram.Tree(t, oldRelease))
+		p := program{imports: map[string]string{}, uses: map[string]bool{}}
 		for _, path := range userPackages(t) {
 			p.usePackage(packages[module+path])
 		}
-		writeLines(t, listed, slices.Concat([]string{"package user"}, slices.Sorted(maps.Keys(p.imports)), slices.Sorted(maps.Keys(p.uses))))
+		writeLines(t, listed, p.lines())
 		return
 	}
 	lines, files := readLines(t, listed), token.NewFileSet()
 	file, err := parser.ParseFile(files, listed, nil, parser.SkipObjectResolution)
 	must(t, listed, err)
 	broken := map[string]string{}
-	config := types.Config{Importer: loadPackages(t, "../.."), Error: func(err error) {
+	config := types.Config{Importer: packages, Error: func(err error) {
 		_, name, _ := strings.Cut(lines[files.Position(err.(types.Error).Pos).Line-1], " // ") //nolint:errorlint // documented to have this type
 		broken[name] = err.Error()
 	}}
@@ -61,17 +59,15 @@ func (s packageSet) Import(path string) (*types.Package, error) {
 	return nil, fmt.Errorf("the stable packages no longer import %s", path)
 }
 
-// loadPackages type-checks the declarations of a tree's stable packages and of all that they import.
+// loadPackages type-checks the declarations of the stable packages and of all that they import.
 // That is much faster than compiling them.
-func loadPackages(t *testing.T, tree string) packageSet {
+func loadPackages(t *testing.T) packageSet {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles")
 	for _, path := range userPackages(t) {
-		if _, err := os.Stat(filepath.Join(tree, path)); err == nil {
-			list.Args = append(list.Args, "./"+path)
-		}
+		list.Args = append(list.Args, "./"+path)
 	}
-	list.Dir, list.Env, list.Stderr = tree, append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
+	list.Dir, list.Env, list.Stderr = "../..", append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
 	out, err := list.Output()
 	must(t, "go list", err)
 	loaded, files := packageSet{"unsafe": types.Unsafe}, token.NewFileSet()
@@ -98,14 +94,41 @@ func loadPackages(t *testing.T, tree string) packageSet {
 }
 
 // A program is a set of import lines and of independent one-line functions.
-type program struct{ imports, uses map[string]bool }
+type program struct {
+	imports map[string]string // the paths, by the names that qualify has given them
+	uses    map[string]bool
+}
+
+// lines returns the program's source. It leaves out the uses that name an internal package, since no
+// other module can write them, and such a package may move.
+func (p program) lines() []string {
+	uses, imports := slices.Sorted(maps.Keys(p.uses)), []string{}
+	mentions := func(name string) func(string) bool {
+		qualifier := regexp.MustCompile(`\b` + name + `\.`)
+		return func(use string) bool {
+			code, _, _ := strings.Cut(use, " // ")
+			return qualifier.MatchString(code)
+		}
+	}
+	for name, path := range p.imports {
+		if isInternal(path) {
+			uses = slices.DeleteFunc(uses, mentions(name))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(p.imports)) {
+		if path := p.imports[name]; slices.ContainsFunc(uses, mentions(name)) {
+			imports = append(imports, fmt.Sprintf("import %s %q // package %s", name, path, strings.TrimPrefix(path, module)))
+		}
+	}
+	return slices.Concat([]string{"package user"}, imports, uses)
+}
 
 var notInName = regexp.MustCompile(`\W`)
 
 // qualify imports a package under a name that is unique across releases.
 func (p program) qualify(pkg *types.Package) string {
 	name := notInName.ReplaceAllString(strings.TrimPrefix(pkg.Path(), module), "_")
-	p.imports[fmt.Sprintf("import %s %q // package %s", name, pkg.Path(), strings.TrimPrefix(pkg.Path(), module))] = true
+	p.imports[name] = pkg.Path()
 	return name
 }
 

@@ -5,9 +5,13 @@
 // The previous release is the commit in oldRelease. It is built from the repository's history, unless STELA_OLD_RELEASE
 // names a directory with its stela and shop.
 //
-// testdata has the data of all releases that changed its format. testdata/names.txt lists the names of the previous release,
-// and testdata/api.txt is a Go program that uses its whole API. To write them for a new release, add its commit to
+// testdata has the data of all releases that changed its format. To write that of a new release, add its commit to
 // the lists of the tests, and run this before any other change:
 //
-//	go test ./tests/compat -run 'TestOld|TestNames|TestAPI' -remake
+//	go test ./tests/compat -run TestOld -remake
+//
+// testdata/names.txt lists the names that users depend on, and testdata/api.txt is a Go program that uses the whole API.
+// Both are written from this tree, which forgets the names that are gone. So first let the tests pass, and then run:
+//
+//	go test ./tests/compat -run 'TestNames|TestAPI' -remake
 package compat

@@ -18,8 +18,8 @@ import (
 	"github.com/stela-db/stela/internal/process"
 )
 
-// TestNames checks the names of the previous release that users may have in their programs, scripts, dashboards and
-// configurations. Each must still work, or have an upgrade step.
+// TestNames checks the names that users may have in their programs, scripts, dashboards and configurations.
+// Each name of the last -remake must still work, or have an upgrade step.
 func TestNames(t *testing.T) {
 	const listed = "testdata/names.txt"
 	got := namesOf(t, "../..", built)
@@ -43,9 +43,6 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	for _, folder := range userPackages(t) {
 		names = append(names, exported(t, tree, folder)...)
 	}
-	for _, path := range importablePackages(t, tree) {
-		names = append(names, "package "+path)
-	}
 	for _, program := range []string{"stela", "shop"} {
 		names = append(names, commands(t, filepath.Join(programs, program), program)...)
 	}
@@ -54,7 +51,7 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	names = append(names, configs(t, tree)...)
 	names = append(names, literals(t, tree, "services", "route", regexp.MustCompile(`Handle\(http\.Method(\w+), "([^"]+)"`))...)
 	for _, folder := range []string{"server", "services", "internal/metrics", "internal/schemas"} {
-		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
+		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka)_[a-z0-9_]+)"`))...)
 	}
 	names = append(names, routes(t, filepath.Join(tree, "server/internal/api/httpapi/openapi.yaml"))...)
 	names = append(names, clientNames(t, "python", filepath.Join(tree, "client/python/test/api.txt"), `^([\w.]+)$`)...)

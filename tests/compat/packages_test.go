@@ -37,12 +37,14 @@ func importablePackages(t *testing.T, tree string) (paths []string) {
 	out, err := list.Output()
 	must(t, "go list", err)
 	for path := range strings.FieldsSeq(string(out)) {
-		if path = strings.TrimPrefix(path, module); !slices.Contains(strings.Split(path, "/"), "internal") && !strings.HasPrefix(path, "tests/") {
+		if path = strings.TrimPrefix(path, module); !isInternal(path) && !strings.HasPrefix(path, "tests/") {
 			paths = append(paths, path)
 		}
 	}
 	return paths
 }
+
+func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
 // Users choose packages by their documentation, where they would not see the manual's list.
 func TestPackagesSayWhetherTheyAreStable(t *testing.T) {

@@ -64,14 +64,14 @@ func owner(name string) string {
 }
 
 func TestRemovalsNeedSteps(t *testing.T) {
-	const steps = "```sh\nstela older\n```\nReplace `stela old` and `--keep=all`, `web.Dial(address)` and `shop_orders_total`, and not --force."
+	const steps = "```sh\nstela older\n```\nReplace `stela old` and `--keep=all`, `web.Dial(address)` and `stela_orders_total`, and not --force."
 	for name, hasStep := range map[string]bool{
 		"command stela old":            true,
 		"flag stela old --quiet":       true,
 		"flag stela new --keep":        true,
 		"go services/web.Dial":         true,
 		"go services/web.Dial.Network": true,
-		"metric shop_orders_total":     true,
+		"metric stela_orders_total":    true,
 		"command stela older":          false,
 		"flag stela new --force":       false,
 		"flag stela new --kee":         false,
