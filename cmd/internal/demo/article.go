@@ -36,7 +36,7 @@ func (d *demo) showArticle(ctx context.Context) error {
 		return err
 	}
 	placed := time.Now()
-	status, err := d.demoShop.await(ctx, articleOrder)
+	status, err := d.shop.await(ctx, articleOrder)
 	if err != nil {
 		return err
 	}

@@ -43,9 +43,9 @@ type Config struct {
 type demo struct {
 	Config
 
-	stage    *stage
-	cluster  cluster
-	demoShop demoShop
+	stage   *stage
+	cluster cluster
+	shop    demoShop
 }
 
 // Run creates the data directory, runs all steps and stops everything.
@@ -178,6 +178,6 @@ func (d *demo) runSteps(ctx context.Context) error {
 
 // close stops all processes, the services first.
 func (d *demo) close() {
-	d.demoShop.stop()
+	d.shop.stop()
 	localcluster.StopAll(d.cluster.running())
 }

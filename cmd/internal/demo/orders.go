@@ -146,16 +146,16 @@ func (d *demo) showOrders(ctx context.Context) error {
 	var senders sync.WaitGroup
 	// Ends with ctx or after the last order.
 	go d.sendOrders(ctx, &senders, accepted, failed)
-	for len(d.demoShop.orders) < orderCount {
+	for len(d.shop.orders) < orderCount {
 		select {
 		case id := <-accepted:
-			d.demoShop.orders = append(d.demoShop.orders, id)
+			d.shop.orders = append(d.shop.orders, id)
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			return fmt.Errorf("%d of %d orders accepted: %w", len(d.demoShop.orders), orderCount, ctx.Err())
+			return fmt.Errorf("%d of %d orders accepted: %w", len(d.shop.orders), orderCount, ctx.Err())
 		}
-		switch n := len(d.demoShop.orders); {
+		switch n := len(d.shop.orders); {
 		case n == killAfter:
 			if err := d.killLeader(ctx); err != nil {
 				return err
@@ -198,7 +198,7 @@ func (d *demo) submit(ctx context.Context, i int) (string, error) {
 		var response struct {
 			OrderID string `json:"orderId"`
 		}
-		err := d.demoShop.post(ctx, "/v1/orders", "demo-"+strconv.Itoa(i), newOrder(i), &response)
+		err := d.shop.post(ctx, "/v1/orders", "demo-"+strconv.Itoa(i), newOrder(i), &response)
 		if err == nil {
 			return response.OrderID, nil
 		}
@@ -218,7 +218,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	p := d.cluster.nodes[leader-1]
-	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.demoShop.orders), orderCount, leader, p.ID())
+	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.shop.orders), orderCount, leader, p.ID())
 	start := time.Now()
 	p.Kill()
 	for {
@@ -239,11 +239,11 @@ func (d *demo) killLeader(ctx context.Context) error {
 // showAccounts waits until every accepted order has a final status and counts the outcomes.
 func (d *demo) showAccounts(ctx context.Context) error {
 	wanted := map[string]bool{articleOrder: true}
-	for _, id := range d.demoShop.orders {
+	for _, id := range d.shop.orders {
 		wanted[id] = true
 	}
 	for {
-		orders, err := d.demoShop.list(ctx)
+		orders, err := d.shop.list(ctx)
 		if err != nil && (ctx.Err() != nil || !retriable(err)) {
 			return err
 		}

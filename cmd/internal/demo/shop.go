@@ -80,18 +80,18 @@ func (d *demo) startRole(role string) error {
 	}
 	p, err := process.Start(process.Config{Output: log, Args: []string{
 		"demo-role", role, "--brokers", strings.Join(d.cluster.Brokers(), ","), "--http", strings.Join(web, ","),
-		"--data", d.demoShop.data, "--address", d.demoShop.gateway,
+		"--data", d.shop.data, "--address", d.shop.gateway,
 	}})
 	if err != nil {
 		return err
 	}
-	d.demoShop.roles[role] = p
+	d.shop.roles[role] = p
 	return nil
 }
 
 // roleReady waits until a service is ready. It fails if the service ends.
 func (d *demo) roleReady(ctx context.Context, role string) error {
-	p := d.demoShop.roles[role]
+	p := d.shop.roles[role]
 	ticker := time.NewTicker(localcluster.ReadyEvery)
 	defer ticker.Stop()
 	path := "/readyz"
@@ -99,7 +99,7 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 		path = "/healthz"
 	}
 	for {
-		err := getJSON(ctx, "http://"+d.demoShop.address(role)+path, nil)
+		err := getJSON(ctx, "http://"+d.shop.address(role)+path, nil)
 		if err == nil {
 			return nil
 		}
@@ -115,9 +115,9 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 
 func (d *demo) showShop(ctx context.Context) error {
 	roles := shop.Roles()
-	d.demoShop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.GatewayPort))
-	d.demoShop.data = filepath.Join(d.cluster.Data, "shop")
-	d.demoShop.roles = map[string]*process.Process{}
+	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.GatewayPort))
+	d.shop.data = filepath.Join(d.cluster.Data, "shop")
+	d.shop.roles = map[string]*process.Process{}
 	for _, role := range roles {
 		if err := d.startRole(role); err != nil {
 			return err
@@ -132,7 +132,7 @@ func (d *demo) showShop(ctx context.Context) error {
 	if err := errors.Join(failures...); err != nil {
 		return err
 	}
-	d.stage.printLine("%s: ready; the gateway is http://%s", strings.Join(roles, ", "), d.demoShop.gateway)
+	d.stage.printLine("%s: ready; the gateway is http://%s", strings.Join(roles, ", "), d.shop.gateway)
 	return nil
 }
 
@@ -155,7 +155,7 @@ type orderEvent struct {
 
 // history waits for the last event of an order and prints all of them, one per line.
 func (d *demo) history(ctx context.Context, order string) error {
-	url := "http://" + d.demoShop.gateway + "/v1/orders/" + order + "/events"
+	url := "http://" + d.shop.gateway + "/v1/orders/" + order + "/events"
 	for {
 		var events []orderEvent
 		err := getJSON(ctx, url, &events)
@@ -198,20 +198,20 @@ func (s *demoShop) awaitStableDigest(ctx context.Context, role string) error {
 
 // showRebuild deletes payment's database and restarts payment, which rebuilds it from the log.
 func (d *demo) showRebuild(ctx context.Context) error {
-	if err := d.demoShop.awaitStableDigest(ctx, rolePayment); err != nil {
+	if err := d.shop.awaitStableDigest(ctx, rolePayment); err != nil {
 		return err
 	}
-	url := "http://" + d.demoShop.address(rolePayment) + "/ops/state/digest"
+	url := "http://" + d.shop.address(rolePayment) + "/ops/state/digest"
 	var live, rebuilt stateDigest
 	if err := getJSON(ctx, url, &live); err != nil {
 		return fmt.Errorf("ask payment for its digest: %w", err)
 	}
 	stopping, cancel := context.WithTimeout(ctx, localcluster.StopTimeout)
 	defer cancel()
-	if err := d.demoShop.roles[rolePayment].Stop(stopping); err != nil {
+	if err := d.shop.roles[rolePayment].Stop(stopping); err != nil {
 		return fmt.Errorf("stop payment: %w", err)
 	}
-	folder := filepath.Join(d.demoShop.data, rolePayment)
+	folder := filepath.Join(d.shop.data, rolePayment)
 	files, err := countFiles(folder)
 	if err != nil {
 		return fmt.Errorf("read payment's database directory: %w", err)
@@ -265,10 +265,10 @@ func (d *demo) printNextSteps() {
 	s.printLine("Everything worked. The cluster and the services run until Ctrl-C. Try:")
 	for _, try := range []struct{ what, command string }{
 		{"open the console", fmt.Sprintf("http://%s/console", c.HTTP(1))},
-		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.demoShop.gateway)},
+		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.shop.gateway)},
 		{"read the orders with a Kafka client", fmt.Sprintf("kcat -b %s -t %s -C -e -q", c.Kafka(1), articleTopic)},
-		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.demoShop.gateway, articleOrder)},
-		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.demoShop.gateway)},
+		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.shop.gateway, articleOrder)},
+		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.shop.gateway)},
 		{"", `  -d '{"customerId":"me","lines":[{"sku":"BOOK","quantity":1}]}'`},
 		{"read the metrics", fmt.Sprintf("curl http://%s/metrics", c.HTTP(1))},
 		{"show the cluster", fmt.Sprintf("%s cluster status -b %s", os.Args[0], c.Kafka(1))},
