@@ -18,7 +18,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
-	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/retry"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/gateway"
@@ -134,18 +134,12 @@ const unavailableRetryInterval = 250 * time.Millisecond
 // show prints an order. It returns an error if the order has not reached the requested status.
 func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOptions) (api.View, error) {
 	var view api.View
-	deadline := time.Now().Add(look.Wait)
-	err := g.callGatewayWithin(cmd, look.Wait+responseTimeout, func(ctx context.Context, c *gateway.Client) (err error) {
-		for {
+	err := g.callGatewayWithin(cmd, look.Wait+responseTimeout, func(ctx context.Context, c *gateway.Client) error {
+		return retry.For(ctx, look.Wait, unavailableRetryInterval, func() (final bool, err error) {
 			view, err = c.Order(ctx, id, look)
 			problem, ok := errors.AsType[*web.Problem](err)
-			if !ok || problem.Status != http.StatusServiceUnavailable || look.Until == "" || time.Now().After(deadline) {
-				return err
-			}
-			if sleep.For(ctx, unavailableRetryInterval) != nil {
-				return err
-			}
-		}
+			return !ok || problem.Status != http.StatusServiceUnavailable || look.Until == "", err
+		})
 	})
 	if err == nil {
 		err = g.print(view, orderTable(view))

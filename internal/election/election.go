@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/retry"
 )
 
 var (
@@ -36,12 +36,10 @@ type Wait struct {
 
 // Retry calls do again while it fails because of an election, and returns its last error.
 func (w Wait) Retry(ctx context.Context, do func() error) error {
-	for deadline := time.Now().Add(w.Timeout); ; {
+	return retry.For(ctx, w.Timeout, w.Interval, func() (bool, error) {
 		err := do()
-		if !w.isElection(err) || time.Now().After(deadline) || sleep.For(ctx, w.Interval) != nil {
-			return err
-		}
-	}
+		return !w.isElection(err), err
+	})
 }
 
 func (w Wait) isElection(err error) bool {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/retry"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/oncall"
@@ -34,22 +35,20 @@ type sharedLog struct {
 // open creates and reads the checkpoint topic. A service whose user may not do that goes
 // on with the checkpoints in its directory.
 func (l *sharedLog) open(ctx context.Context) error {
-	for {
+	return retry.Forever(ctx, retryBackoff, func() (bool, error) {
 		err := l.load(ctx)
 		switch {
 		case err == nil:
 			l.producer, err = l.client.Producer(client.ProducerConfig{})
-			return err
+			return true, err
 		case client.IsDenied(err):
 			l.keepLocal(err)
-			return nil
+			return true, nil
 		case ctx.Err() == nil && !client.IsUnknownTopic(err):
 			l.logger.Warn("checkpoints cannot be read yet", "service", l.definition.Name, "error", err)
 		}
-		if sleep.For(ctx, retryBackoff) != nil {
-			return context.Cause(ctx)
-		}
-	}
+		return false, err
+	})
 }
 
 func (l *sharedLog) load(ctx context.Context) error {

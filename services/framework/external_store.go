@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/retry"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -51,16 +52,16 @@ func (s *externalStore) close() error {
 
 // retry repeats a call of the store until it succeeds, and shows its error in the status.
 func (s *externalStore) retry(ctx context.Context, call func() error) error {
-	for {
+	return retry.Forever(ctx, 2*retryBackoff, func() (bool, error) {
 		err := call()
 		switch {
 		case err == nil:
 			s.notices.trouble.Store(nil)
-			return nil
+			return true, nil
 		case ctx.Err() != nil, errors.Is(err, external.ErrReplaced):
-			return s.reopen(ctx, err)
+			return true, s.reopen(ctx, err)
 		case errors.As(err, new(external.Mistake)):
-			return fmt.Errorf("%s: %w", s.definition.Name, err)
+			return true, fmt.Errorf("%s: %w", s.definition.Name, err)
 		case errors.As(err, new(external.Outage)):
 			s.excused.Store(true)
 		}
@@ -68,10 +69,8 @@ func (s *externalStore) retry(ctx context.Context, call func() error) error {
 		if before := s.notices.trouble.Swap(&err); before == nil || (*before).Error() != err.Error() {
 			s.logger.Warn("the database cannot be used", "service", s.definition.Name, "error", err)
 		}
-		if sleep.For(ctx, 2*retryBackoff) != nil {
-			return context.Cause(ctx)
-		}
-	}
+		return false, err
+	})
 }
 
 // reopen returns the error that makes the service start a new session.

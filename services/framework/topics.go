@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/retry"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/feed"
@@ -31,16 +32,13 @@ type topicView struct {
 
 // retry repeats a request about some topics until it succeeds, asks for a restart, or ctx ends.
 func (v *topicView) retry(ctx context.Context, topics []string, request func() error) error {
-	for {
+	return retry.Forever(ctx, 4*retryBackoff, func() (bool, error) {
 		err := request()
-		if err == nil || isRestart(err) {
-			return err
+		if err != nil && !isRestart(err) {
+			v.reportFailure(ctx, err, topics...)
 		}
-		v.reportFailure(ctx, err, topics...)
-		if sleep.For(ctx, 4*retryBackoff) != nil {
-			return context.Cause(ctx)
-		}
-	}
+		return isRestart(err), err
+	})
 }
 
 // reportFailure says why a request about some topics has failed.

@@ -133,6 +133,7 @@ var homes = map[string][]string{
 	"github.com/cockroachdb/pebble/v2":        {"log/index", "services/state"},
 	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "services/framework/frameworktest", "internal/testkit/crashdisk", "tests/directdisk", "internal/fsync", "internal/testkit/fulldisk", "internal/privatefs", "tests/simtest", "tests/testcluster"},
 	"pgregory.net/rapid":                      {"services/framework/frameworktest"},
+	"github.com/cenkalti/backoff/v7":          {"internal/retry"},
 	"github.com/goccy/go-json":                {"services/internal/fastjson"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/internal/api/httpapi", "services/web"},
 	"github.com/cespare/xxhash/v2":            {"server/internal/events/streams", "services/framework"},

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/retry"
 )
 
 // The registry's error codes that the commands act on.
@@ -94,20 +94,18 @@ func (c *schemaCommand) call(ctx context.Context, method, path string, body, res
 	defer cancel()
 	progress := time.AfterFunc(cli.ProgressAfter, func() { fmt.Fprintf(c.Err, "waiting for the cluster, for up to %v\n", cli.ResponseTimeout) })
 	defer progress.Stop()
-	for {
-		err := c.registry.Call(ctx, method, path, body, result)
-		switch {
+	return retry.For(ctx, cli.ResponseTimeout, retryPause, func() (bool, error) {
+		switch err := c.registry.Call(ctx, method, path, body, result); {
 		case codeOf(err) == noSubject:
-			return command.WithHint(err, "list subjects with 'stela schema list'")
+			return true, command.WithHint(err, "list subjects with 'stela schema list'")
 		case codeOf(err) == noVersion:
-			return command.WithHint(err, "'stela schema show' lists a subject's versions")
-		case cli.HTTPStatus(err) != http.StatusServiceUnavailable:
-			return err
+			return true, command.WithHint(err, "'stela schema show' lists a subject's versions")
+		case cli.HTTPStatus(err) == http.StatusServiceUnavailable:
+			return false, command.WithHint(err, "check 'stela cluster status'")
+		default:
+			return true, err
 		}
-		if sleep.For(ctx, retryPause) != nil {
-			return command.WithHint(err, "check 'stela cluster status'")
-		}
-	}
+	})
 }
 
 func (c *schemaCommand) get(ctx context.Context, path string, result any) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/recordline"
-	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/retry"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -101,16 +101,15 @@ func (w *writer) flush(ctx context.Context, partition int32) error {
 
 // Retry repeats a request until it succeeds, its error is final, or a node has had time to restart.
 func Retry(ctx context.Context, request func(context.Context) (final bool, err error)) error {
-	for deadline := time.Now().Add(retryTime); ; {
+	err := retry.For(ctx, retryTime, 100*time.Millisecond, func() (bool, error) {
 		attempt, cancel := context.WithTimeout(ctx, 2*command.ResponseTimeout)
-		final, err := request(attempt)
-		if cancel(); err == nil || final || time.Now().After(deadline) {
-			return err
-		}
-		if sleep.For(ctx, 100*time.Millisecond) != nil {
-			return ctx.Err()
-		}
+		defer cancel()
+		return request(attempt)
+	})
+	if err != nil && ctx.Err() != nil {
+		return ctx.Err()
 	}
+	return err
 }
 
 // connect gets the producer id and the leaders, unless they are known.
