@@ -45,7 +45,7 @@ func (g *Group) WatchCommits() {
 	g.node.spawn(func() { // ends with the response or the timeout
 		ctx, cancel := context.WithTimeout(g.node.ctx, commitWatchRenewal)
 		defer cancel()
-		// After an error, such as that of an older release, commits merely arrive later.
+		// After an error, commits merely arrive later.
 		_, _ = g.node.endpoint.CallControl(ctx, leader, kinds.CallWatchCommits, binary.LittleEndian.AppendUint32(nil, uint32(g.number)))
 	})
 }

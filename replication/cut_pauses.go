@@ -69,9 +69,6 @@ func (c *cutPauses) callLeaders(ctx context.Context, kind uint8, requests map[in
 	calls.Wait()
 	byNode := map[int32][]byte{}
 	for i, leader := range leaders {
-		if errors.Is(errs[i], transport.ErrNoCall) {
-			return nil, fmt.Errorf("node %d runs a release without online backups; finish the upgrade", leader)
-		}
 		if errs[i] != nil {
 			return nil, errs[i]
 		}

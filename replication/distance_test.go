@@ -174,7 +174,7 @@ func TestSnapshotFillsALongLink(t *testing.T) {
 	})
 }
 
-// A leader of an earlier release plans no fetches. A wrong plan must do no harm either.
+// Neither a missing plan nor a wrong one may do harm.
 func TestSnapshotFromADistantLeaderWithoutAGoodPlan(t *testing.T) {
 	wrongPlan := func(_ context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 		from := binary.LittleEndian.Uint64(request[1:])

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -29,7 +28,7 @@ const (
 )
 
 // EndWrites tells the other nodes that this one is about to close. If the majority ends with it, no node
-// proposes anything until then, and EndWrites returns true. Nodes of earlier releases keep proposing.
+// proposes anything until then, and EndWrites returns true.
 func (n *Node) EndWrites() bool {
 	n.stopping.Store(true)
 	in := n.Group(record.Metadata).currentInstance()
@@ -68,7 +67,7 @@ func (n *Node) callStopping(voters []transport.Peer, hold bool) int {
 		}
 		calls.Go(func() { // ends with ctx
 			response, err := n.endpoint.CallControl(ctx, p.Peer, kinds.CallStopping, flagByte(hold))
-			if slices.Contains(voters, p.Peer) && (errors.Is(err, transport.ErrNoCall) || err == nil && slices.Equal(response, flagByte(false))) {
+			if slices.Contains(voters, p.Peer) && err == nil && slices.Equal(response, flagByte(false)) {
 				staying.Add(1)
 			}
 		})

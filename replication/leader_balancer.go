@@ -89,8 +89,7 @@ func (n *Node) SpreadLeaders() {
 	n.balancer.calm.Store(false)
 }
 
-// gather moves a shard to the node that leads the most, if all nodes are calm. A node of an earlier release
-// never counts as calm, since it would move the shard back.
+// gather moves a shard to the node that leads the most, if all nodes are calm.
 func (b *balancer) gather(leads map[int32]int, own []*Group) {
 	n := b.node
 	if !b.calm.Load() {

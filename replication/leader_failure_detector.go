@@ -35,8 +35,8 @@ import (
 //     after a delay each, in case it fails. A query makes the queried node ask as well, so that all delays
 //     start at about the same time.
 //
-// A node that hears the leader, is in another term, has a stalled disk or runs a release without this query
-// does not confirm. Raft's own timers remain as a fallback.
+// A node that hears the leader, is in another term or has a stalled disk does not confirm. Raft's own timers
+// remain as a fallback.
 const (
 	// The following constants are fractions of the heartbeat timeout. A leader that was silent for watchAfter
 	// is checked at short intervals. Heartbeats normally arrive after a third at most.

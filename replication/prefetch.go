@@ -31,7 +31,7 @@ type prefetcher struct {
 	depth    int            // how many fetches should be in flight; at least 1
 	inFlight []*prefetch    // in ascending order
 	planned  []record.Index // where the batches after those begin
-	failed   bool           // The job deals with errors and with leaders of earlier releases, one fetch at a time.
+	failed   bool           // The job deals with errors, one fetch at a time.
 }
 
 type prefetch struct {

@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -12,8 +11,7 @@ import (
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// A process is what distinguishes one start of a node from another. The zero value stands for a
-// release that does not tell.
+// A process is what distinguishes one start of a node from another.
 type process struct {
 	ID         string   `json:"id,omitempty"` // random
 	Safeguards []string `json:"safeguards,omitempty"`
@@ -25,10 +23,7 @@ func (n *Node) handleProcess(context.Context, transport.Peer, []byte) ([]byte, e
 
 // parseProcess takes the results of a CallProcess.
 func parseProcess(response []byte, failure error) (p process, err error) {
-	switch {
-	case errors.Is(failure, transport.ErrNoCall), errors.Is(failure, transport.ErrNotJoined):
-		return p, nil
-	case failure != nil:
+	if failure != nil {
 		return p, failure
 	}
 	err = json.Unmarshal(response, &p)
@@ -38,7 +33,7 @@ func parseProcess(response []byte, failure error) (p process, err error) {
 // Safeguards returns Config.Safeguards of a node, and whether the node has told them.
 func (n *Node) Safeguards(ctx context.Context, node int32) (_ []string, known bool) {
 	p, err := parseProcess(n.endpoint.Call(ctx, node, kinds.CallProcess, nil))
-	return p.Safeguards, err == nil && p.ID != ""
+	return p.Safeguards, err == nil
 }
 
 // checkSafeguards rejects a new node that would serve the data to clients which a member rejects.

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -51,13 +50,12 @@ func (n *Node) hasAnyVote(node int32) bool {
 	return slices.ContainsFunc(n.allGroups(), func(g *Group) bool { return g.HasVote(node) })
 }
 
-// confirmsCaughtUp asks a peer whether it has caught up everywhere. A release without this call is
-// judged only by the shards that this node leads.
+// confirmsCaughtUp asks a peer whether it has caught up everywhere.
 func (n *Node) confirmsCaughtUp(peer transport.Peer) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, caughtUpWait)
 	defer cancel()
 	_, err := n.endpoint.CallControl(ctx, peer, kinds.CallCaughtUp, []byte{byte(n.Shards())})
-	return err == nil || errors.Is(err, transport.ErrNoCall)
+	return err == nil
 }
 
 // handleCaughtUp responds with an error unless this node could vote in every shard. The request is the

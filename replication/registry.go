@@ -138,7 +138,7 @@ func (n *Node) exchangeRegistry(node int32) {
 	if err == nil {
 		_, err = n.handleRegistry(ctx, transport.Peer{}, response)
 	}
-	if err != nil { // Releases without a registry do not know this call.
+	if err != nil {
 		n.config.Logger.Debug("cannot exchange the registry", "node", node, "error", err)
 	}
 }

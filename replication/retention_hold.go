@@ -90,9 +90,6 @@ func (j *installJob) requestRetention(source int32) (record.Index, error) {
 	defer cancel()
 	request := binary.LittleEndian.AppendUint32(nil, uint32(j.group.number))
 	b, err := j.group.node.endpoint.Call(ctx, source, kinds.CallRetainEntries, binary.LittleEndian.AppendUint64(request, j.request.index))
-	if errors.Is(err, transport.ErrNoCall) { // nodes with feature level 0 do not track this
-		return record.Index(j.request.index), nil
-	}
 	if err == nil && len(b) != 8 {
 		err = fmt.Errorf("retain response of %d bytes: %w", len(b), record.ErrCorrupt)
 	}

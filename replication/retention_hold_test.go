@@ -1,39 +1,11 @@
 package replication
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 )
-
-// TestCatchUpWithEarlierReleases checks that a wiped node catches up if it or the other nodes run a release that
-// does not retain entries for it.
-func TestCatchUpWithEarlierReleases(t *testing.T) {
-	for _, early := range [][]int32{{1, 2}, {3}} {
-		inBubble(t, func(t *testing.T) {
-			c := newCluster(t, 3, smallWindow)
-			c.prepare = func(n *testNode) {
-				for _, number := range early {
-					if n.number == number {
-						n.node.endpoint.Handle(kinds.CallRetainEntries, false, nil)
-						n.node.endpoint.Handle(kinds.CallTerm, false, nil)
-					}
-				}
-			}
-			c.startAll()
-			want := c.large(1, "text", 60, nil)
-			c.agree(1, want)
-			n := c.nodes[3]
-			n.crash(rand.New(rand.NewPCG(1, 1)), 0)
-			n.wipe()
-			n.start()
-			c.agree(1, want)
-		})
-	}
-}
 
 func TestDiscard(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

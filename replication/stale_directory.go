@@ -46,7 +46,7 @@ func (n *Node) sendAcknowledged(to transport.Peer) {
 		ctx, cancel := context.WithTimeout(n.ctx, acknowledgedTimeout)
 		_, err := n.endpoint.Call(ctx, to.Node, kinds.CallAcknowledged, binary.LittleEndian.AppendUint64(request, uint64(match)))
 		cancel()
-		if err != nil { // nodes with feature level 0 do not know this call
+		if err != nil {
 			g.logger.Debug("send a node its acknowledged entry", "node", to.Node, "error", err)
 		}
 	}

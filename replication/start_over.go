@@ -20,7 +20,7 @@ const (
 )
 
 // caughtUp is a request of kinds.CallHasLeader that also asks for isCaughtUp, and the response that confirms
-// both. Earlier releases never send it.
+// both.
 var caughtUp = []byte{2}
 
 // StartOverWhenBlocked makes a node whose own log has filled its disk pass ErrRejoin to Config.Fatal, provided

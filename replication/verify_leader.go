@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -98,10 +97,7 @@ func (g *Group) verifyLeadership(ctx context.Context) error {
 	term := in.raft.CurrentTerm()
 	leads := func() bool { return in.raft.State() == raft.Leader && in.raft.CurrentTerm() == term }
 	for leads() {
-		confirmed, err := in.confirmTerm(ctx, term)
-		switch {
-		case err != nil:
-			return err
+		switch confirmed := in.confirmTerm(ctx, term); {
 		case confirmed && leads():
 			return nil
 		case confirmed:
@@ -122,7 +118,7 @@ func (g *Group) verifyLeadership(ctx context.Context) error {
 }
 
 // confirmTerm reports whether a majority of the voters, including this node, is in the given term.
-func (in *raftInstance) confirmTerm(ctx context.Context, term uint64) (bool, error) {
+func (in *raftInstance) confirmTerm(ctx context.Context, term uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, in.group.node.config.HeartbeatTimeout)
 	defer cancel()
 	confirmed, voters := 0, 0
@@ -153,19 +149,12 @@ func (in *raftInstance) confirmTerm(ctx context.Context, term uint64) (bool, err
 			responses <- answer{t, err}
 		}()
 	}
-	unsupported := 0 // voters with feature level 0, which do not know this call
 	for left := len(others); left > 0 && confirmed < needed; left-- {
-		switch response := <-responses; {
-		case errors.Is(response.err, transport.ErrNoCall):
-			unsupported++
-		case response.err == nil && response.term == term:
+		if response := <-responses; response.err == nil && response.term == term {
 			confirmed++
 		}
 	}
-	if confirmed < needed && confirmed+unsupported >= needed {
-		return in.verifyByHeartbeats(ctx)
-	}
-	return confirmed >= needed, nil
+	return confirmed >= needed
 }
 
 // queryTerm returns the current term of another node.
@@ -200,17 +189,4 @@ func (n *Node) instanceOf(shard uint32) *raftInstance {
 		}
 	}
 	return nil
-}
-
-// verifyByHeartbeats uses raft.VerifyLeader. It is needed while a majority includes nodes of an earlier
-// release that do not support kinds.CallTerm.
-func (in *raftInstance) verifyByHeartbeats(ctx context.Context) (bool, error) {
-	err := in.await(ctx, func() raft.Future {
-		in.transport.SendHeartbeatsNow()
-		return in.raft.VerifyLeader()
-	})
-	if errors.Is(err, context.DeadlineExceeded) {
-		return false, nil // the caller retries until its own deadline
-	}
-	return err == nil, err
 }

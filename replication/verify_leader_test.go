@@ -150,33 +150,6 @@ func TestOnlyVotersVerify(t *testing.T) {
 	})
 }
 
-// TestVerifyWithEarlierRelease checks that raft.VerifyLeader is used for nodes that do not support the query.
-func TestVerifyWithEarlierRelease(t *testing.T) {
-	for _, early := range []int32{1, 2, 3} {
-		inBubble(t, func(t *testing.T) {
-			c := newCluster(t, 3, nil)
-			c.prepare = func(n *testNode) {
-				if n.number <= early {
-					n.node.endpoint.Handle(kinds.CallTerm, false, nil)
-				}
-			}
-			c.startAll()
-			c.fill(1, "before", 3, nil)
-			for range 3 {
-				g := c.leader(1).node.Group(1)
-				start := time.Now()
-				if err := g.VerifyLeader(t.Context()); err != nil || time.Since(start) > 200*time.Millisecond {
-					t.Errorf("%d nodes with feature level 0: %v after %v", early, err, time.Since(start))
-				}
-				if err := g.TransferLeadership(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-				pass(time.Second)
-			}
-		})
-	}
-}
-
 // TestTermQuestion sends invalid queries and queries about unknown shards.
 func TestTermQuestion(t *testing.T) {
 	inBubble(t, func(t *testing.T) {

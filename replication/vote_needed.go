@@ -3,7 +3,6 @@ package replication
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -96,14 +95,11 @@ func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint) (hasLe
 			response, err := endpoint.Call(ctx, peer.Node, kinds.CallHasLeader, nil)
 			mu.Lock()
 			defer mu.Unlock()
-			switch {
-			case err == nil:
-				hasLeaders = hasLeaders || len(response) == 1 && response[0] == 1
-			case errors.Is(err, transport.ErrNoCall): // nodes with feature level 0 do not support this call
-				hasLeaders = true
-			default:
+			if err != nil {
 				silent = append(silent, peer.Node)
+				return
 			}
+			hasLeaders = hasLeaders || len(response) == 1 && response[0] == 1
 		})
 	}
 	calls.Wait()

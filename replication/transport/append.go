@@ -70,31 +70,14 @@ func (s *Shard) waitForLast(w *sendWindow, responses <-chan callResult) callResu
 	}
 }
 
-// urgentHeartbeatTime is the least time for which heartbeats are sent without delay after SendHeartbeatsNow.
-// Raft sends one within four fifths of HeartbeatInterval.
-const urgentHeartbeatTime = 100 * time.Millisecond
-
-// SendHeartbeatsNow sends the next heartbeats without delay, because a caller waits for the responses.
-func (s *Shard) SendHeartbeatsNow() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.urgentUntil = time.Now().Add(max(urgentHeartbeatTime, s.config.HeartbeatInterval*4/5))
-	close(s.urgentSignal)
-	s.urgentSignal = make(chan struct{})
-}
-
 // alignHeartbeat delays a heartbeat to the next multiple of HeartbeatInterval, so that an idle leader wakes
 // up once for all shards and followers instead of once for each.
 func (s *Shard) alignHeartbeat() {
-	s.mu.Lock()
-	urgentSignal, urgentUntil := s.urgentSignal, s.urgentUntil
-	s.mu.Unlock()
 	interval := s.config.HeartbeatInterval
-	now := time.Now()
-	if interval <= 0 || now.Before(urgentUntil) {
+	if interval <= 0 {
 		return
 	}
-	since := time.Duration(now.UnixNano()) % interval
+	since := time.Duration(time.Now().UnixNano()) % interval
 	if since < interval*2/5 { // just missed its slot, since Raft's interval is longer than this; send it now
 		return
 	}
@@ -102,7 +85,6 @@ func (s *Shard) alignHeartbeat() {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-	case <-urgentSignal:
 	case <-s.stopped:
 	}
 }

@@ -28,8 +28,7 @@ const (
 
 	// MaxMessage is the maximum size of a message in bytes. A message with a single entry may be larger.
 	MaxMessage = 8 << 20
-	// MaxEntry is the maximum payload size of an entry in bytes. Nodes with feature level 0 accept up to
-	// 40 MiB.
+	// MaxEntry is the maximum payload size of an entry in bytes.
 	MaxEntry = 64 << 20
 	// MaxCall is the maximum size of a call's request and response in bytes.
 	MaxCall = 4 << 20

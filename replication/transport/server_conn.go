@@ -31,9 +31,8 @@ var (
 // of the protocol, since RemoteError.Is compares it.
 var ErrNoCall = errors.New("nobody answers calls of this kind")
 
-// ErrNotJoined takes the place of ErrNoCall while one of the two nodes belongs to no cluster. Its text is part of
-// the protocol too.
-var ErrNotJoined = errors.New("this connection belongs to no cluster yet")
+// errNotJoined rejects most requests while one of the two nodes belongs to no cluster.
+var errNotJoined = errors.New("this connection belongs to no cluster yet")
 
 // RemoteError is an error returned by another node.
 type RemoteError struct {
@@ -43,9 +42,9 @@ type RemoteError struct {
 
 func (e *RemoteError) Error() string { return fmt.Sprintf("node %d: %s", e.Node, e.Text) }
 
-// Is reports whether the remote error was ErrNoCall or ErrNotJoined. For other errors, only the text is transmitted.
+// Is reports whether the remote error was ErrNoCall. For other errors, only the text is transmitted.
 func (e *RemoteError) Is(target error) bool {
-	return (target == ErrNoCall || target == ErrNotJoined) && e.Text == target.Error()
+	return target == ErrNoCall && e.Text == target.Error()
 }
 
 // serverConn is a connection that another node has dialed. It receives requests and sends responses.
@@ -116,7 +115,7 @@ func (c *serverConn) serve() {
 func (c *serverConn) dispatch(m *message, from raft.RPCHeader) error {
 	if c.unjoined && (m.kind != kindCall || !c.endpoint.handlers[m.call].allowUnjoined) {
 		m.release()
-		return c.sendError(m.header, ErrNotJoined)
+		return c.sendError(m.header, errNotJoined)
 	}
 	switch m.kind {
 	case kindCall:

@@ -101,12 +101,10 @@ type Shard struct {
 
 	matchChanged chan struct{} // receives a value after a change of match
 
-	mu           sync.Mutex // guards the fields below
-	progress     map[raft.ServerID]Progress
-	urgentUntil  time.Time     // heartbeats are not delayed until then
-	urgentSignal chan struct{} // closed and replaced by SendHeartbeatsNow
-	committed    committedEntry
-	watchers     map[raft.ServerID]*commitWatcher
+	mu        sync.Mutex // guards the fields below
+	progress  map[raft.ServerID]Progress
+	committed committedEntry
+	watchers  map[raft.ServerID]*commitWatcher
 }
 
 // Shard creates the transport of a new Raft instance, and routes the shard's requests to it.
@@ -114,7 +112,7 @@ func (e *Endpoint) Shard(config ShardConfig) *Shard {
 	s := &Shard{
 		endpoint: e, config: config, consumer: make(chan raft.RPC, rpcQueueLength),
 		stopped: make(chan struct{}), closed: make(chan struct{}), progress: map[raft.ServerID]Progress{},
-		matchChanged: make(chan struct{}, 1), urgentSignal: make(chan struct{}), watchers: map[raft.ServerID]*commitWatcher{},
+		matchChanged: make(chan struct{}, 1), watchers: map[raft.ServerID]*commitWatcher{},
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
