@@ -55,7 +55,16 @@ func TestFollowerPacer(t *testing.T) {
 		if took := wait(); took > 0 {
 			t.Errorf("the leader waited %s for a follower that is down", took)
 		}
-		write(9 * 1024)
+		// A new pacer has not seen the pause, so it takes the follower for one that progresses, and only the lag decides.
+		pacer = leader.node.Group(1).NewFollowerPacer()
+		if took := wait(); took < maxFollowerPause {
+			t.Errorf("a new pacer waited only %s for a follower that lags a little", took)
+		}
+		write(hopelessLag * 1024)
+		pacer = leader.node.Group(1).NewFollowerPacer()
+		if took := wait(); took > 0 {
+			t.Errorf("the leader waited %s for a follower that is far behind", took)
+		}
 		c.pipes.Unblock(fmt.Sprintf("node%d", leader.number), fmt.Sprintf("node%d", follower.number))
 		awaitFollowers()
 		if took := wait(); took > 0 {
