@@ -25,11 +25,11 @@ func (n *Node) addShards(last int) error {
 		return nil
 	}
 	select {
-	case n.joinLock <- struct{}{}:
+	case n.startLock <- struct{}{}:
 	case <-n.ctx.Done():
 		return nil
 	}
-	defer func() { <-n.joinLock }()
+	defer func() { <-n.startLock }()
 	for n.Shards() < last && n.ctx.Err() == nil {
 		counted := *n.currentIdentity()
 		counted.AddedShards++
@@ -49,7 +49,7 @@ func (n *Node) addShards(last int) error {
 			return err
 		}
 		g.logger.Info("added a shard")
-		if founders := n.Registry().Founders(int(g.number)); len(founders) > 0 && transport.Peer(founders[0]) == n.self() {
+		if founders := n.roster.Registry().Founders(int(g.number)); len(founders) > 0 && transport.Peer(founders[0]) == n.self() {
 			n.spawn(g.startFirstElection)
 		}
 	}
@@ -68,7 +68,7 @@ func (n *Node) initialConfiguration(identity *identityFile, shard record.Shard) 
 	founders := identity.members
 	if int(shard) > identity.DataShards {
 		founders = nil
-		for _, f := range n.Registry().Founders(int(shard)) {
+		for _, f := range n.roster.Registry().Founders(int(shard)) {
 			founders = append(founders, transport.Peer(f))
 		}
 	}
@@ -83,11 +83,3 @@ func (n *Node) initialConfiguration(identity *identityFile, shard record.Shard) 
 
 // FirstShards returns the number of data shards with which the cluster was formed. It never changes.
 func (n *Node) FirstShards() int { return n.currentIdentity().DataShards }
-
-// HasGrown reports whether the cluster has nodes besides those with which it was formed or recovered.
-func (n *Node) HasGrown() bool {
-	identity := n.currentIdentity()
-	return identity.isFormed() && len(n.Nodes()) > 1 && slices.ContainsFunc(n.Nodes(), func(node int32) bool {
-		return !slices.ContainsFunc(identity.members, func(founder transport.Peer) bool { return founder.Node == node })
-	})
-}

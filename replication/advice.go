@@ -14,18 +14,18 @@ const adviceDelay = 2 * time.Second
 
 // Advice describes a problem with the flags or directories of the nodes that this node cannot solve
 // by itself, in two sentences. They are empty if it sees none.
-func (n *Node) Advice() (problem, nextStep string) {
-	rivals, registered := n.rivalWatch.currentRivals(true), n.Registry().Find(n.config.Node).Address
-	joiner := n.neededJoiner()
+func (d *Discovery) Advice() (problem, nextStep string) {
+	rivals, registered := d.rivalWatch.currentRivals(true), d.roster.Registry().Find(d.self.Node).Address
+	joiner := d.neededJoiner()
 	switch {
 	case len(rivals) > 0:
 		return fmt.Sprintf("Node %d runs with the data of another cluster, which clients may take for this one.", rivals[0]),
 			"Stop the nodes whose data you give up, and start them with empty directories and --join."
-	case len(n.config.Join) > 0 && !n.currentIdentity().isFormed():
+	case len(d.roster.joinAt) > 0 && !d.identity().isFormed():
 		return "This node has found no cluster to join.",
 			"Check the addresses in --join. To form a new cluster, start the first node without --join, or all nodes with --peers instead."
-	case registered != "" && n.Listens() && registered != n.ownAddress() && n.Group(record.Metadata).Leader().Node < 0:
-		return fmt.Sprintf("This node has moved from %s to %s, and finds no leader.", registered, n.ownAddress()),
+	case registered != "" && d.roster.Listens() && registered != d.roster.ownAddress() && d.groups.Group(record.Metadata).Leader().Node < 0:
+		return fmt.Sprintf("This node has moved from %s to %s, and finds no leader.", registered, d.roster.ownAddress()),
 			"Give each node the new addresses of the others, with --join or --peers."
 	case joiner != 0:
 		return fmt.Sprintf("Node %d has failed while it joined or left, and this node takes no writes without its vote.", joiner),
@@ -36,8 +36,8 @@ func (n *Node) Advice() (problem, nextStep string) {
 
 // IsOutsider reports whether the cluster expects a node that has no replica yet. After a recovery or a restore,
 // the configured peers are outsiders until they have joined with empty directories.
-func (n *Node) IsOutsider(node int32) bool {
-	in, state := n.Group(record.Metadata).currentInstance(), n.Registry().Find(node).State
+func (d *Discovery) IsOutsider(node int32) bool {
+	in, state := d.groups.Group(record.Metadata).currentInstance(), d.roster.Registry().Find(node).State
 	if in == nil || state != "" && state != members.Joining { // The registry may be newer than this node's replica.
 		return false
 	}
@@ -48,17 +48,18 @@ func (n *Node) IsOutsider(node int32) bool {
 
 // An adviser logs the advice for a problem that lasts. It is used by one goroutine.
 type adviser struct {
-	node    *Node
-	problem string    // at the last check
-	due     time.Time // when it is logged next
+	discovery *Discovery
+	delay     time.Duration // until a new problem is logged
+	problem   string        // at the last check
+	due       time.Time     // when it is logged next
 }
 
 func (a *adviser) check() {
-	switch problem, nextStep := a.node.Advice(); {
+	switch problem, nextStep := a.discovery.Advice(); {
 	case problem != a.problem:
-		a.problem, a.due = problem, time.Now().Add(a.node.Stretch(adviceDelay))
+		a.problem, a.due = problem, time.Now().Add(a.delay)
 	case problem != "" && time.Now().After(a.due):
 		a.due = time.Now().Add(leaderlessEvery)
-		a.node.config.Logger.Warn("the cluster needs attention", "problem", problem, "next_step", nextStep)
+		a.discovery.logger.Warn("the cluster needs attention", "problem", problem, "next_step", nextStep)
 	}
 }

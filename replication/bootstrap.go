@@ -69,54 +69,32 @@ func parseClusterInfo(b []byte) (*clusterInfo, error) {
 	return info, nil
 }
 
-// registerHandlers registers the handlers of the reserved call kinds.
-func (n *Node) registerHandlers() {
-	n.endpoint.Handle(kinds.CallClusterInfo, true, n.handleClusterInfo)
-	n.endpoint.Handle(kinds.CallProcess, true, n.handleProcess)
-	n.endpoint.Handle(kinds.CallCaughtUp, false, n.handleCaughtUp)
-	n.endpoint.Handle(kinds.CallPause, false, n.pauses.handlePause)
-	n.endpoint.Handle(kinds.CallCalm, false, n.balancer.handleCalm)
-	n.endpoint.Handle(kinds.CallResume, false, n.pauses.handleResume)
-	n.endpoint.Handle(kinds.CallStopping, false, n.handleStopping)
-	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
-	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
-	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)
-	n.endpoint.Handle(kinds.CallPlanFetches, false, n.handlePlanFetches)
-	n.endpoint.Handle(kinds.CallFitToLead, false, n.preference.handleFitToLead)
-	n.endpoint.Handle(kinds.CallAcknowledged, false, n.handleAcknowledged)
-	n.endpoint.Handle(kinds.CallHasLeader, false, n.handleHasLeader)
-	n.endpoint.Handle(kinds.CallLeaderContact, false, n.leaderWatch.handleLeaderContact)
-	n.endpoint.Handle(kinds.CallTerm, false, n.handleTerm)
-	n.endpoint.Handle(kinds.CallWatchCommits, false, n.handleWatchCommits)
-	n.endpoint.Handle(kinds.CallRetainEntries, false, n.handleRetainEntries)
-}
-
 // clusterInfo returns this node's information for other nodes.
-func (n *Node) clusterInfo() *clusterInfo {
-	identity := n.currentIdentity()
-	return &clusterInfo{identity.Cluster, identity.DataShards, identity.members, n.Nodes()}
+func (d *Discovery) clusterInfo() *clusterInfo {
+	identity := d.identity()
+	return &clusterInfo{identity.Cluster, identity.DataShards, identity.members, d.roster.Nodes()}
 }
 
 // handleClusterInfo returns this node's cluster information. If the caller belongs to a cluster and this node
 // does not, this node joins it first.
-func (n *Node) handleClusterInfo(ctx context.Context, from transport.Peer, request []byte) ([]byte, error) {
+func (d *Discovery) handleClusterInfo(ctx context.Context, from transport.Peer, request []byte) ([]byte, error) {
 	remote, err := parseClusterInfo(request)
 	if err != nil {
 		return nil, err
 	}
 	if remote.isFormed() {
-		if err := n.joinCluster(ctx, remote, from.Node); err != nil {
+		if err := d.joinCluster(ctx, remote, from.Node); err != nil {
 			return nil, err
 		}
 	}
-	return n.clusterInfo().bytes(), nil
+	return d.clusterInfo().bytes(), nil
 }
 
 // exchangeClusterInfo sends this node's cluster information to a peer and returns the peer's.
-func (n *Node) exchangeClusterInfo(node int32, timeout time.Duration) (*clusterInfo, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, timeout)
+func (d *Discovery) exchangeClusterInfo(node int32, timeout time.Duration) (*clusterInfo, error) {
+	ctx, cancel := context.WithTimeout(d.ctx, timeout)
 	defer cancel()
-	b, err := n.endpoint.Call(ctx, node, kinds.CallClusterInfo, n.clusterInfo().bytes())
+	b, err := d.endpoint.Call(ctx, node, kinds.CallClusterInfo, d.clusterInfo().bytes())
 	if err != nil {
 		return nil, err
 	}
@@ -125,11 +103,11 @@ func (n *Node) exchangeClusterInfo(node int32, timeout time.Duration) (*clusterI
 
 // exchangeClusterInfoWithAll exchanges cluster information with peers in parallel. The result is nil for
 // peers that did not answer.
-func (n *Node) exchangeClusterInfoWithAll(others []int32, timeout time.Duration) ([]*clusterInfo, []error) {
+func (d *Discovery) exchangeClusterInfoWithAll(others []int32, timeout time.Duration) ([]*clusterInfo, []error) {
 	infos, errs := make([]*clusterInfo, len(others)), make([]error, len(others))
 	var all sync.WaitGroup
 	for i, node := range others {
-		all.Go(func() { infos[i], errs[i] = n.exchangeClusterInfo(node, timeout) })
+		all.Go(func() { infos[i], errs[i] = d.exchangeClusterInfo(node, timeout) })
 	}
 	all.Wait()
 	return infos, errs
@@ -138,61 +116,61 @@ func (n *Node) exchangeClusterInfoWithAll(others []int32, timeout time.Duration)
 // runBootstrap polls the peers until this node belongs to a cluster. It joins the cluster of any peer that
 // has one. If no peer has one, all have answered, and this node has the lowest number, it forms a new
 // cluster.
-func (n *Node) runBootstrap() {
+func (d *Discovery) runBootstrap() {
 	var loggedAt time.Time
-	for n.ctx.Err() == nil && !n.currentIdentity().isFormed() {
-		reason := n.tryBootstrap()
-		if reason != nil && time.Since(loggedAt) > bootstrapLogInterval && n.ctx.Err() == nil {
-			n.config.Logger.Info("no cluster yet", "reason", reason)
+	for d.ctx.Err() == nil && !d.identity().isFormed() {
+		reason := d.tryBootstrap()
+		if reason != nil && time.Since(loggedAt) > bootstrapLogInterval && d.ctx.Err() == nil {
+			d.logger.Info("no cluster yet", "reason", reason)
 			loggedAt = time.Now()
 		}
 		timer := time.NewTimer(bootstrapRetryInterval)
 		select {
 		case <-timer.C:
-		case <-n.membershipSignal: // a peer has connected
+		case <-d.changed: // a peer has connected
 			timer.Stop()
-		case <-n.ctx.Done():
+		case <-d.ctx.Done():
 			timer.Stop()
 		}
 	}
 }
 
 // tryBootstrap returns the reason why there is no cluster yet, or nil.
-func (n *Node) tryBootstrap() error {
-	others := n.otherNodes()
-	infos, errs := n.exchangeClusterInfoWithAll(others, bootstrapCallTimeout)
+func (d *Discovery) tryBootstrap() error {
+	others := d.roster.otherNodes()
+	infos, errs := d.exchangeClusterInfoWithAll(others, bootstrapCallTimeout)
 	for i, info := range infos {
 		if info != nil && info.isFormed() {
-			return n.joinCluster(n.ctx, info, others[i])
+			return d.joinCluster(d.ctx, info, others[i])
 		}
 	}
-	if n.isJoining() {
+	if d.roster.isJoining() {
 		return errors.New("waiting for a node of the cluster")
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("waiting for all peers (if the cluster has other nodes by now, pass --join): %w", err)
 	}
-	self := n.clusterInfo()
+	self := d.clusterInfo()
 	for i, info := range infos {
 		if !slices.Equal(info.peers, self.peers) {
 			return fmt.Errorf("node %d is configured with the peers %v, this node with %v", others[i], info.peers, self.peers)
 		}
 	}
-	if n.config.Node != self.peers[0] {
+	if d.self.Node != self.peers[0] {
 		return fmt.Errorf("waiting for node %d to form the cluster", self.peers[0])
 	}
-	if node := n.rivalWatch.stranger.Swap(0); node != 0 { // All configured peers have lost their disks, and a node that joined has not.
-		pause(strangerWait, n.ctx.Done())
+	if node := d.rivalWatch.stranger.Swap(0); node != 0 { // All configured peers have lost their disks, and a node that joined has not.
+		pause(strangerWait, d.ctx.Done())
 		return fmt.Errorf("node %d runs a cluster in which this node is a member: pass --join with its --raft address, or stop it", node)
 	}
 	var members []transport.Peer
-	for _, p := range n.endpoint.Peers() {
+	for _, p := range d.endpoint.Peers() {
 		if p.Incarnation == [16]byte{} {
 			return fmt.Errorf("node %d has not reported its identity", p.Node)
 		}
 		members = append(members, p.Peer)
 	}
-	return n.createCluster(members)
+	return d.createCluster(members)
 }
 
 // newClusterID returns a random version 4 UUID.
@@ -205,44 +183,44 @@ func newClusterID() (id [16]byte, err error) {
 }
 
 // createCluster forms a cluster of this node and the given others.
-func (n *Node) createCluster(others []transport.Peer) error {
+func (d *Discovery) createCluster(others []transport.Peer) error {
 	id, err := newClusterID()
 	if err != nil {
 		return err
 	}
-	info := &clusterInfo{cluster: id, dataShards: n.config.DataShards, members: append([]transport.Peer{n.self()}, others...)}
-	if err := n.joinCluster(n.ctx, info, n.config.Node); err != nil {
+	info := &clusterInfo{cluster: id, dataShards: d.dataShards, members: append([]transport.Peer{d.self}, others...)}
+	if err := d.joinCluster(d.ctx, info, d.self.Node); err != nil {
 		return err
 	}
 	if len(others) > 0 {
-		n.electInitialLeaders(info)
+		d.electInitialLeaders(info)
 	}
 	return nil
 }
 
 // electInitialLeaders announces the new cluster to the other members, and starts one election per shard. If the
 // leaders are always spread, the members take turns.
-func (n *Node) electInitialLeaders(info *clusterInfo) {
-	_, errs := n.exchangeClusterInfoWithAll(n.otherNodes(), joinTimeout)
+func (d *Discovery) electInitialLeaders(info *clusterInfo) {
+	_, errs := d.exchangeClusterInfoWithAll(d.roster.otherNodes(), joinTimeout)
 	for _, err := range errs {
 		if err != nil {
-			n.config.Logger.Info("a node has not joined the new cluster yet", "error", err)
+			d.logger.Info("a node has not joined the new cluster yet", "error", err)
 		}
 	}
-	for _, g := range n.allGroups() {
+	for _, g := range d.groups.allGroups() {
 		in := g.currentInstance()
 		if in == nil {
 			continue
 		}
 		candidate := info.members[(max(int(g.number), 1)-1)%len(info.members)]
-		if n.config.Load != nil {
-			candidate = n.self()
+		if d.gathersLeaders {
+			candidate = d.self
 		}
-		if candidate == n.self() {
+		if candidate == d.self {
 			in.startElection()
 			continue
 		}
-		n.spawn(func() {
+		d.spawn(func() {
 			id := candidate.ServerID()
 			if err := in.transport.TimeoutNow(id, raft.ServerAddress(id), &raft.TimeoutNowRequest{}, &raft.TimeoutNowResponse{}); err != nil {
 				g.logger.Debug("cannot ask the first leader to start an election", "node", candidate.Node, "error", err)
@@ -251,43 +229,12 @@ func (n *Node) electInitialLeaders(info *clusterInfo) {
 	}
 }
 
-// joinCluster stores the cluster in this node's identity and starts the groups. It does nothing if the node
-// already belongs to that cluster.
-func (n *Node) joinCluster(ctx context.Context, info *clusterInfo, from int32) error {
-	if !n.currentIdentity().isFormed() && !slices.Contains(info.members, n.self()) {
-		if err := n.checkOwnSafeguards(ctx, from); err != nil {
+// joinCluster makes this node a part of the cluster that another node, or this one, has described.
+func (d *Discovery) joinCluster(ctx context.Context, info *clusterInfo, from int32) error {
+	if !d.identity().isFormed() && !slices.Contains(info.members, d.self) {
+		if err := d.checkOwnSafeguards(ctx, from); err != nil {
 			return err
 		}
 	}
-	select {
-	case n.joinLock <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	defer func() { <-n.joinLock }()
-	if n.ctx.Err() != nil {
-		return ErrClosed
-	}
-	identity := *n.currentIdentity()
-	if identity.isFormed() {
-		if identity.Cluster != info.cluster {
-			return fmt.Errorf("node %d belongs to cluster %x, not to %x", n.config.Node, identity.Cluster, info.cluster)
-		}
-		return nil
-	}
-	identity.Cluster, identity.DataShards, identity.members = info.cluster, info.dataShards, info.members
-	if err := n.setIdentity(&identity); err != nil {
-		n.fatal(fmt.Errorf("store the cluster in the identity: %w", err))
-		return err
-	}
-	id, _ := n.Cluster()
-	n.config.Logger.Info("joined the cluster", "cluster", id, "data_shards", info.dataShards, "from", from,
-		"founder", slices.Contains(info.members, n.self()))
-	if err := n.startGroups(); err != nil {
-		n.fatal(err)
-		return err
-	}
-	n.endpoint.SetCluster(info.cluster)
-	n.wakeMembership()
-	return nil
+	return d.enter(ctx, info, from)
 }

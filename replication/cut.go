@@ -88,9 +88,7 @@ func (n *Node) awaitCut(ctx context.Context, cut *Cut) error {
 		}
 	}
 	// Another node can have started a new shard only if the metadata of the cut has it.
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.offered.LastShard() >= len(cut.Indexes) {
+	if n.roster.newest().LastShard() >= len(cut.Indexes) {
 		return fmt.Errorf("a shard is being added: %w", ErrNotReady)
 	}
 	return nil

@@ -48,7 +48,7 @@ func (n *Node) checkDataLoss() error {
 		n.recordedLogEnd = recordedEnd
 		n.spawn(n.runLogEndWriter)
 		return n.ensureIdentityCopy()
-	case !n.hasOtherVoters():
+	case !n.roster.hasOtherVoters():
 		return &LostError{Dir: n.config.Dir, Lost: lost}
 	}
 	return n.rejoin(lost)

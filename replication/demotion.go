@@ -26,26 +26,21 @@ import (
 // demotionDelay is how long a node whose join is not complete may fail before it loses its votes.
 const demotionDelay = 3 * time.Second
 
-// A demoter takes the votes of failed joiners. It is used by one goroutine.
-type demoter struct {
-	node    *Node
-	failing map[int32]time.Time // since when; it has only the nodes that failed at the last check
-}
-
-func (d *demoter) check() {
-	n, earlier := d.node, d.failing
-	d.failing = map[int32]time.Time{}
-	for _, p := range n.endpoint.Peers() {
-		if !n.mayDemote(p.Node) || n.confirmsCaughtUp(p.Peer) {
+// demoteFailed takes the votes of the joiners that have failed for long enough.
+func (m *Membership) demoteFailed() {
+	earlier := m.failing
+	m.failing = map[int32]time.Time{}
+	for _, p := range m.endpoint.Peers() {
+		if !m.mayDemote(p.Node) || m.confirmsCaughtUp(p.Peer) {
 			continue
 		}
-		if d.failing[p.Node] = earlier[p.Node]; d.failing[p.Node].IsZero() {
-			d.failing[p.Node] = time.Now()
+		if m.failing[p.Node] = earlier[p.Node]; m.failing[p.Node].IsZero() {
+			m.failing[p.Node] = time.Now()
 		}
-		if time.Since(d.failing[p.Node]) >= n.Stretch(demotionDelay) {
+		if time.Since(m.failing[p.Node]) >= m.demoteAfter {
 			// The metadata comes last, because it may then commit the end of the join.
-			for _, g := range slices.Backward(n.allGroups()) {
-				g.demote(p.Node)
+			for _, g := range slices.Backward(m.groups.allGroups()) {
+				m.demote(g, p.Node)
 			}
 		}
 	}
@@ -53,28 +48,28 @@ func (d *demoter) check() {
 
 // mayDemote reports whether a node has a vote although it is joining or leaving. A node that was added
 // to the configured peers can get a vote before the registry lists it.
-func (n *Node) mayDemote(node int32) bool {
-	state := n.Registry().Find(node).State
-	return !state.Votes() && (state != "" || n.HasGrown()) && n.hasAnyVote(node)
+func (m *Membership) mayDemote(node int32) bool {
+	state := m.roster.Registry().Find(node).State
+	return !state.Votes() && (state != "" || m.roster.HasGrown()) && m.hasAnyVote(node)
 }
 
 // neededJoiner returns a failed node that should lose its vote, if a shard of two voters has no safe way to
 // take it. Otherwise it returns 0, and also if there is a third node, which may have newer records than this one.
-func (n *Node) neededJoiner() (joiner int32) {
-	others := n.otherNodes()
-	for _, g := range n.allGroups() {
+func (m *Membership) neededJoiner() (joiner int32) {
+	others := m.roster.otherNodes()
+	for _, g := range m.groups.allGroups() {
 		in := g.currentInstance()
 		if in == nil {
 			continue
 		}
 		voters := in.voters()
 		for _, voter := range voters {
-			if voter.Node != n.config.Node && !slices.Contains(others, voter.Node) {
+			if voter.Node != m.self.Node && !slices.Contains(others, voter.Node) {
 				others = append(others, voter.Node)
 			}
 		}
-		at := slices.Index(voters, n.self())
-		if len(voters) == 2 && at >= 0 && g.MissingVoters() != "" && !in.endsInSoleTerm() && n.mayDemote(voters[1-at].Node) {
+		at := slices.Index(voters, m.self)
+		if len(voters) == 2 && at >= 0 && g.MissingVoters() != "" && !in.endsInSoleTerm() && m.mayDemote(voters[1-at].Node) {
 			joiner = voters[1-at].Node
 		}
 	}
@@ -84,7 +79,7 @@ func (n *Node) neededJoiner() (joiner int32) {
 	return joiner
 }
 
-func (g *Group) demote(node int32) {
+func (m *Membership) demote(g *Group, node int32) {
 	in := g.currentInstance()
 	if in == nil {
 		return
@@ -99,7 +94,7 @@ func (g *Group) demote(node int32) {
 	switch {
 	case len(voters) == 2 && in.endsInSoleTerm():
 		g.replaceInstance(in, fmt.Sprintf("node %d has failed while it joined, and loses its vote", node), (*raftInstance).becomeSoleVoter)
-	case in.leaderTerm.Load() != 0 && g.node.Registry().State(node) == members.Joining && g.node.hasQuorum(staying):
+	case in.leaderTerm.Load() != 0 && m.roster.Registry().State(node) == members.Joining && m.hasQuorum(staying):
 		g.changeMembership(in, "take the vote of a node that has failed while it joined", voters[at], func() raft.IndexFuture {
 			return in.raft.DemoteVoter(id, 0, membershipTimeout)
 		})

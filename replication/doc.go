@@ -5,6 +5,9 @@
 // nothing of the content of entries beyond the checks of log/record: a StateMachine applies them. Topics, clients
 // and retention belong to other packages.
 //
+// A Node runs the groups. Its Roster lists the cluster's nodes, its Discovery forms or joins the cluster, and its
+// Membership gives and takes votes.
+//
 // Guarantees:
 //
 //   - Durability: when Proposal.Wait returns nil, the entry is synced on a majority of the voters and applied on

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/log"
-	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
 
@@ -78,8 +76,10 @@ func LiftFence(fs log.FS, dir string) error {
 
 // A fence stops its node when another cluster has taken over.
 type fence struct {
-	node   *Node
-	marked atomic.Bool // One goroutine stores the mark, although several connections may get the news.
+	*host
+	roster   *Roster
+	metadata func() *raftInstance // nil while the metadata's Raft does not run
+	marked   atomic.Bool          // One goroutine stores the mark, although several connections may get the news.
 }
 
 // onSuperseded is called by the transport when the node at a peer's address has taken over.
@@ -87,14 +87,14 @@ func (f *fence) onSuperseded(peer int32, responder transport.Peer, cluster [16]b
 	if !f.heeds(peer, responder) {
 		return
 	}
-	if by := (successor{formatCluster(cluster), f.node.Addresses()[peer]}); !f.marked.Swap(true) {
-		f.node.config.Fatal(f.mark(by))
+	if by := (successor{formatCluster(cluster), f.roster.Addresses()[peer]}); !f.marked.Swap(true) {
+		f.exit(f.mark(by))
 	}
 }
 
 // afterGreeting returns an error if a successor's response to a greeting fences this node.
 func (f *fence) afterGreeting(address string, response *joinResponse) error {
-	for peer, known := range f.node.Addresses() {
+	for peer, known := range f.roster.Addresses() {
 		if known != address || !f.heeds(peer, response.Location.Peer) {
 			continue
 		}
@@ -108,14 +108,13 @@ func (f *fence) afterGreeting(address string, response *joinResponse) error {
 // heeds reports whether a response from a peer's address counts. The address of an abandoned joiner may be put
 // to any use, so only the joiner itself counts there.
 func (f *fence) heeds(peer int32, responder transport.Peer) bool {
-	n := f.node
-	if peer == n.config.Node || n.Addresses()[peer] == "" {
+	if peer == f.self.Node || f.roster.Addresses()[peer] == "" {
 		return false
 	}
-	if n.Registry().State(peer) != members.Joining || n.IsConfigured(peer) {
+	if f.roster.Registry().State(peer) != members.Joining || f.roster.IsConfigured(peer) {
 		return true
 	}
-	in := n.Group(record.Metadata).currentInstance()
+	in := f.metadata()
 	if in == nil {
 		return false
 	}
@@ -125,29 +124,22 @@ func (f *fence) heeds(peer int32, responder transport.Peer) bool {
 
 // mark stores the mark, and returns the error with which the node must stop.
 func (f *fence) mark(by successor) error {
-	config := &f.node.config
-	fenced := &FencedError{Dir: config.Dir, Cluster: by.Cluster, Address: by.Address}
-	defer time.AfterFunc(fenceTimeout, func() { config.Fatal(fenced) }).Stop()
+	fenced := &FencedError{Dir: f.dir, Cluster: by.Cluster, Address: by.Address}
+	defer time.AfterFunc(fenceTimeout, func() { f.exit(fenced) }).Stop()
 	b, _ := json.Marshal(by) // It has only strings.
-	return errors.Join(fenced, writeFile(config.FS, config.FS.PathJoin(config.Dir, fenceName), b))
-}
-
-// hasSuperseded reports whether this node's cluster has taken over from another one.
-func (n *Node) hasSuperseded(cluster [16]byte) bool {
-	return slices.Contains(n.Registry().Superseded, formatCluster(cluster))
+	return errors.Join(fenced, writeFile(f.fs, f.fs.PathJoin(f.dir, fenceName), b))
 }
 
 // fencingResponse responds to a greeting or an application from a superseded cluster.
 //
 // Release 0.5.0 has no fence, but exits at its start if RunsAt is set, and prints that field. RunsAt therefore
 // carries the reason.
-func (n *Node) fencingResponse() []byte {
-	cluster, _ := n.Cluster()
+func (f *fence) fencingResponse() []byte {
 	const reason = "has taken over from this node's cluster: keep this directory, which may have writes that the new cluster lacks"
 	b, _ := json.Marshal(joinResponse{ // It has only strings and numbers.
-		Successor: cluster, Location: location{Peer: n.self()},
-		Refused: true, Error: fmt.Sprintf("node %d %s", n.config.Node, reason),
-		RunsAt: fmt.Sprintf("%s [correction: the node there %s, and ignore the rest of this message]", n.ownAddress(), reason),
+		Successor: formatCluster(f.identity().Cluster), Location: location{Peer: f.self},
+		Refused: true, Error: fmt.Sprintf("node %d %s", f.self.Node, reason),
+		RunsAt: fmt.Sprintf("%s [correction: the node there %s, and ignore the rest of this message]", f.roster.ownAddress(), reason),
 	})
 	return b
 }

@@ -88,18 +88,18 @@ func ConfirmTakeOver(fs log.FS, dir string, check func(former map[int32]string, 
 
 // noteAddresses stores the addresses of the cluster's nodes. The node does not need the file, so a failure is
 // only logged.
-func (n *Node) noteAddresses() {
-	fs, addresses := n.config.FS, n.Addresses()
+func (r *Roster) noteAddresses() {
+	fs, addresses := r.fs, r.Addresses()
 	if len(addresses) < 2 {
 		return
 	}
-	path := fs.PathJoin(n.config.Dir, addressesName)
+	path := fs.PathJoin(r.dir, addressesName)
 	b, _ := json.Marshal(addresses) // It has only strings and numbers.
 	if stored, err := readFile(fs, path, maxRegistryBytes); err == nil && bytes.Equal(stored, b) {
 		return
 	}
 	if err := writeFile(fs, path, b); err != nil {
-		n.config.Logger.Warn("cannot note the addresses of the nodes", "error", err)
+		r.logger.Warn("cannot note the addresses of the nodes", "error", err)
 	}
 }
 

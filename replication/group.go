@@ -209,7 +209,7 @@ func (g *Group) restore() error {
 	g.logger.Info("restoring the state machine from a snapshot", "index", meta.Index, "applied", g.machine.Applied())
 	start := time.Now()
 	err := g.restoreFrom(meta)
-	for log.IsDamage(err) && len(g.node.otherNodes()) > 0 && time.Since(start) < g.node.Stretch(repairTimeout) && g.node.ctx.Err() == nil {
+	for log.IsDamage(err) && len(g.node.roster.otherNodes()) > 0 && time.Since(start) < g.node.Stretch(repairTimeout) && g.node.ctx.Err() == nil {
 		g.logger.Warn("waiting for other nodes to replace damaged entries", "error", err)
 		pause(repairRetryInterval, g.node.ctx.Done())
 		err = g.restoreFrom(meta)

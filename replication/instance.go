@@ -117,7 +117,7 @@ func (g *Group) newInstance(prepare func(*raftInstance) error) (*raftInstance, e
 		onApplied: in.onApplied, onSnapshot: g.node.tryRecordLogEnd, snapshotDue: make(chan struct{}, 1),
 		snapshotEntries: g.node.config.SnapshotEntries, snapshotBytes: g.node.config.SnapshotBytes,
 	}
-	in.fsm.awaitRepair, in.fsm.hasPeers = in.awaitRepair, func() bool { return len(g.node.Nodes()) > 1 }
+	in.fsm.awaitRepair, in.fsm.hasPeers = in.awaitRepair, func() bool { return len(g.node.roster.Nodes()) > 1 }
 	in.fsm.applied.Store(uint64(g.machine.Applied()))
 	in.fsm.replayed.Store(uint64(g.SnapshotIndex()))
 	g.log.SetApplied(g.machine.Applied())

@@ -40,32 +40,32 @@ type joinResponse struct {
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
 // An error that matches members.ErrRefused stops the applicant. It must be called before Start.
-func (n *Node) HandleJoin(admit func(context.Context, members.Applicant) (*members.Registry, error)) {
-	n.admit = admit
+func (d *Discovery) HandleJoin(admit func(context.Context, members.Applicant) (*members.Registry, error)) {
+	d.admit = admit
 }
 
-func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
-	response := joinResponse{Leaderless: n.Group(record.Metadata).Leader().Node < 0}
+func (d *Discovery) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
+	response := joinResponse{Leaderless: d.groups.Group(record.Metadata).Leader().Node < 0}
 	request := joinRequest{Node: from.Node, Incarnation: from.Incarnation}
 	err := json.Unmarshal(message, &request)
 	if err == nil && request.IsNew {
-		err = checkSafeguards(request.Process, n.process, n.config.Node)
+		err = checkSafeguards(request.Process, d.process, d.self.Node)
 	}
 	switch {
 	case err != nil:
-	case n.admit == nil || !n.currentIdentity().isFormed():
-		err = fmt.Errorf("node %d belongs to no cluster yet", n.config.Node)
-	case n.isOtherProcess(ctx, from, request.Process):
-		response.RunsAt = n.Addresses()[from.Node]
+	case d.admit == nil || !d.identity().isFormed():
+		err = fmt.Errorf("node %d belongs to no cluster yet", d.self.Node)
+	case d.isOtherProcess(ctx, from, request.Process):
+		response.RunsAt = d.roster.Addresses()[from.Node]
 		err = runsAlready(from.Node, response.RunsAt)
 	case request.Address == "":
-		n.learnLocation(location{from, request.ListensAt})
-		response.Location, response.Unreached = location{n.self(), n.ownAddress()}, !n.isConnectedWith(from.Node)
+		d.learnLocation(location{from, request.ListensAt})
+		response.Location, response.Unreached = location{d.self, d.roster.ownAddress()}, !d.isConnectedWith(from.Node)
 		if request.ListensAt != "" { // Otherwise the sender may be a copy, which must keep to its own flags.
-			response.Moved = n.movedPeers()
+			response.Moved = d.roster.movedPeers()
 		}
 	default:
-		response.Registry, err = n.admit(ctx, request.Applicant)
+		response.Registry, err = d.admit(ctx, request.Applicant)
 	}
 	if err != nil {
 		response.Registry, response.Error, response.Refused = nil, err.Error(), errors.Is(err, members.ErrRefused)
@@ -78,33 +78,33 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []by
 // runJoin applies to the configured addresses until a node admits this one. A node that is a member
 // already applies as well, because it may have moved, or all its peers may have been replaced while it
 // was down. It stops once it knows a leader.
-func (n *Node) runJoin() {
+func (d *Discovery) runJoin() {
 	var loggedAt time.Time
-	for first := true; first || n.Group(record.Metadata).Leader().Node < 0; first = false {
-		err := n.tryJoin()
+	for first := true; first || d.groups.Group(record.Metadata).Leader().Node < 0; first = false {
+		err := d.tryJoin()
 		switch {
 		case err == nil:
 			return
 		case errors.Is(err, members.ErrRefused):
-			n.config.Fatal(fmt.Errorf("cannot join the cluster: %w", err))
+			d.exit(fmt.Errorf("cannot join the cluster: %w", err))
 			return
-		case time.Since(loggedAt) > bootstrapLogInterval && n.ctx.Err() == nil:
-			n.config.Logger.Warn("cannot join the cluster yet", "reason", err)
+		case time.Since(loggedAt) > bootstrapLogInterval && d.ctx.Err() == nil:
+			d.logger.Warn("cannot join the cluster yet", "reason", err)
 			loggedAt = time.Now()
 		}
-		if !pause(joinRetryInterval, n.ctx.Done()) {
+		if !pause(joinRetryInterval, d.ctx.Done()) {
 			return
 		}
 	}
 }
 
-func (n *Node) tryJoin() error {
+func (d *Discovery) tryJoin() error {
 	var errs []error
-	for _, address := range n.config.Join {
-		if address == n.ownAddress() { // The listener would warn of a second node with this directory.
+	for _, address := range d.roster.joinAt {
+		if address == d.roster.ownAddress() { // The listener would warn of a second node with this directory.
 			continue
 		}
-		switch err := n.applyAt(address); {
+		switch err := d.applyAt(address); {
 		case err == nil || errors.Is(err, members.ErrRefused):
 			return err
 		case errors.Is(err, syscall.ECONNREFUSED):
@@ -113,21 +113,21 @@ func (n *Node) tryJoin() error {
 			errs = append(errs, fmt.Errorf("%s: %w", address, err))
 		}
 	}
-	if len(errs) == 0 && !n.currentIdentity().isFormed() {
+	if len(errs) == 0 && !d.identity().isFormed() {
 		return members.Refuse("--join names only this node; start the first node of a cluster without it")
 	}
 	return errors.Join(errs...)
 }
 
-func (n *Node) requestAt(ctx context.Context, address string, request joinRequest) (response joinResponse, err error) {
+func (d *Discovery) requestAt(ctx context.Context, address string, request joinRequest) (response joinResponse, err error) {
 	message, _ := json.Marshal(request) // It cannot fail.
-	b, cluster, err := n.endpoint.Join(ctx, address, message)
-	if errors.Is(err, transport.ErrOtherCluster) && n.hasSuperseded(cluster) { // That node is the one that has to stop.
+	b, cluster, err := d.endpoint.Join(ctx, address, message)
+	if errors.Is(err, transport.ErrOtherCluster) && d.roster.hasSuperseded(cluster) { // That node is the one that has to stop.
 		return response, errors.New("the node there belongs to the cluster that this one has taken over from")
 	}
-	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
+	if errors.Is(err, transport.ErrOtherCluster) && !d.roster.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
 		err = members.Refuse("%s has the data of another cluster than that of %s; to keep this data, leave out --join; "+
-			"to join that cluster, pass an empty directory", n.config.Dir, address)
+			"to join that cluster, pass an empty directory", d.dir, address)
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &response)
@@ -138,9 +138,9 @@ func (n *Node) requestAt(ctx context.Context, address string, request joinReques
 	return response, err
 }
 
-func (n *Node) applyAt(address string) error {
-	response, err := n.requestAt(n.ctx, address, joinRequest{
-		Address: n.ownAddress(), Level: n.config.Level, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
+func (d *Discovery) applyAt(address string) error {
+	response, err := d.requestAt(d.ctx, address, joinRequest{
+		Address: d.roster.ownAddress(), Level: d.level, Process: d.process, IsNew: !d.identity().isFormed(),
 	})
 	switch {
 	case err != nil:
@@ -152,6 +152,6 @@ func (n *Node) applyAt(address string) error {
 	case response.Registry == nil:
 		return errors.New(response.Error)
 	}
-	n.OfferRegistry(response.Registry)
+	d.roster.Offer(response.Registry)
 	return nil
 }

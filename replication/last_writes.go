@@ -32,7 +32,7 @@ const (
 func (n *Node) EndWrites() bool {
 	n.stopping.Store(true)
 	in := n.Group(record.Metadata).currentInstance()
-	if in == nil || !n.hasQuorum(in.servers()) {
+	if in == nil || !n.membership.hasQuorum(in.servers()) {
 		return false
 	}
 	voters := in.voters()

@@ -34,7 +34,7 @@ type balancer struct {
 	calm    atomic.Bool // the load has been low for calmDelay; other nodes ask for it
 	spreads atomic.Bool // set by SpreadLeaders
 
-	// The fields below belong to runMembership.
+	// The fields below belong to runUpkeep.
 	since    time.Time // when the imbalance was first seen; zero if there is none
 	measured time.Time // when the load was last measured
 	restless time.Time // when the load was last too high for a calm node
@@ -76,7 +76,7 @@ func (b *balancer) measureLoad() bool {
 	if b.spreads.Load() {
 		load = 1
 	}
-	if b.measured = time.Now(); load*float64(len(n.Nodes())) > calmLoad {
+	if b.measured = time.Now(); load*float64(len(n.roster.Nodes())) > calmLoad {
 		b.restless = b.measured
 	}
 	b.calm.Store(time.Since(b.restless) >= calmDelay)
@@ -95,7 +95,7 @@ func (b *balancer) gather(leads map[int32]int, own []*Group) {
 	if !b.calm.Load() {
 		return
 	}
-	home := slices.MaxFunc(n.Nodes(), func(a, b int32) int { return cmp.Or(leads[a]-leads[b], cmp.Compare(b, a)) })
+	home := slices.MaxFunc(n.roster.Nodes(), func(a, b int32) int { return cmp.Or(leads[a]-leads[b], cmp.Compare(b, a)) })
 	shard, to := b.transferCandidate(own, func(node int32) bool { return node == home })
 	if shard == nil {
 		return

@@ -30,7 +30,7 @@ const (
 // reluctance is 0 for a node that may lead. It is higher with a handicap, then for a node that is not a
 // preferred leader, then for one that is draining, and highest for one that is leaving.
 func (n *Node) reluctance(node int32) int {
-	switch state := n.Registry().State(node); {
+	switch state := n.roster.Registry().State(node); {
 	case state.IsGoing():
 		return reluctanceLeaving
 	case state == members.Draining:

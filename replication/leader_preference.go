@@ -31,7 +31,7 @@ func (n *Node) PreferLeaders(nodes []int32) { n.preference.nodes.Store(&nodes) }
 
 // PreferredLeaders returns those of Nodes that PreferLeaders has named, or all if it has named none of them.
 func (n *Node) PreferredLeaders() []int32 {
-	all, named := n.Nodes(), n.preference.nodes.Load()
+	all, named := n.roster.Nodes(), n.preference.nodes.Load()
 	if named == nil || len(*named) == 0 {
 		return all
 	}
@@ -44,7 +44,7 @@ func (n *Node) PreferredLeaders() []int32 {
 // IsUnpreferred reports whether other nodes are preferred to a node as leaders.
 func (n *Node) IsUnpreferred(node int32) bool {
 	preferred := n.PreferredLeaders()
-	return len(preferred) < len(n.Nodes()) && !slices.Contains(preferred, node)
+	return len(preferred) < len(n.roster.Nodes()) && !slices.Contains(preferred, node)
 }
 
 func (p *leaderPreference) reluctance(node int32) int {

@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	membershipInterval = 500 * time.Millisecond
-	membershipTimeout  = 5 * time.Second
+	membershipTimeout = 5 * time.Second
 	// maxVoterLag is the number of entries that a new member may lack when it becomes a voter.
 	maxVoterLag = 64
 	// maxVoterDelay is how far, beyond its round trip, a member may be behind instead. Under load, more than
@@ -20,66 +19,28 @@ const (
 	maxVoterDelay = 500 * time.Millisecond
 )
 
-// wakeMembership triggers runMembership.
-func (n *Node) wakeMembership() {
-	select {
-	case n.membershipSignal <- struct{}{}:
-	default:
-	}
-}
+// A Membership keeps the members of the shards' Raft groups equal to the roster's nodes in their current
+// incarnations. Each leader changes its own group, one step at a time (promotion.go, demotion.go, removal.go).
+// It needs no lock: Raft has the members, and only Node.runUpkeep changes them.
+type Membership struct {
+	*host
+	roster      *Roster
+	groups      shardGroups
+	checkSpace  func() error  // returns an error while this node's disk is too full for a vote
+	demoteAfter time.Duration // demotionDelay, adapted to the heartbeat timeout
 
-// runMembership adopts new registries, and keeps the members of the groups that this node leads equal to the
-// cluster's nodes and their current incarnations. It also runs the leader balancer and logs missing leaders.
-// It runs until the node is closed.
-func (n *Node) runMembership() {
-	n.balancer.start()
-	leaderless := leaderlessMonitor{node: n}
-	demotions, advice := demoter{node: n}, adviser{node: n}
-	timer := time.NewTimer(membershipInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-n.membershipSignal:
-		case <-n.ctx.Done():
-			return
-		}
-		if err := n.adoptRegistry(); err != nil && n.ctx.Err() == nil {
-			n.config.Fatal(err)
-			return
-		}
-		if n.config.Listen == "" { // No node can join, so only a recovery offers a registry.
-			continue
-		}
-		timer.Reset(membershipInterval)
-		advice.check()
-		if !n.currentIdentity().isFormed() {
-			continue
-		}
-		if n.Group(record.Metadata).Leader().Node < 0 { // The leader may be a node that this one does not know.
-			n.exchangeRegistryWithAll()
-		}
-		demotions.check()
-		var led []*raftInstance
-		for _, g := range n.allGroups() {
-			if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 && !g.handOver(in) {
-				g.removeLeaving(in)
-				led = append(led, in)
-			}
-		}
-		n.reconcileMembers(led)
-		n.balancer.rebalance()
-		leaderless.check()
-	}
+	// failing says since when each joiner has failed. It has only those that failed at the last check, and
+	// belongs to demoteFailed.
+	failing map[int32]time.Time
 }
 
 // reconcileMembers makes at most one change per connected peer in each of the given groups.
-func (n *Node) reconcileMembers(led []*raftInstance) {
-	for _, p := range n.endpoint.Peers() {
-		if !p.Connected || p.Incarnation == [16]byte{} || n.Registry().State(p.Node).IsGoing() {
+func (m *Membership) reconcileMembers(led []*raftInstance) {
+	for _, p := range m.endpoint.Peers() {
+		if !p.Connected || p.Incarnation == [16]byte{} || m.roster.Registry().State(p.Node).IsGoing() {
 			continue
 		}
-		promotable := n.isPromotable(p.Peer)
+		promotable := m.isPromotable(p.Peer)
 		for _, in := range led {
 			in.group.reconcileMember(in, p.Peer, promotable)
 		}

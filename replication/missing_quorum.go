@@ -2,6 +2,7 @@ package replication
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -29,17 +30,17 @@ func (g *Group) MissingVoters() string {
 	if _, leader := in.raft.LeaderWithID(); leader != "" {
 		return ""
 	}
-	return g.node.describeMissing(in.raft.GetConfiguration().Configuration().Servers)
+	return g.node.membership.describeMissing(in.raft.GetConfiguration().Configuration().Servers)
 }
 
 // hasQuorum reports whether this node and those connected to it are a majority of the voters.
-func (n *Node) hasQuorum(servers []raft.Server) bool { return n.describeMissing(servers) == "" }
+func (m *Membership) hasQuorum(servers []raft.Server) bool { return m.describeMissing(servers) == "" }
 
 // describeMissing describes which nodes are missing for a majority of the voters.
-func (n *Node) describeMissing(servers []raft.Server) string {
-	incarnations := map[int32][16]byte{n.config.Node: n.config.Incarnation}
+func (m *Membership) describeMissing(servers []raft.Server) string {
+	incarnations := map[int32][16]byte{m.self.Node: m.self.Incarnation}
 	var silent []int32
-	for _, p := range n.endpoint.Peers() {
+	for _, p := range m.endpoint.Peers() {
 		if p.Connected {
 			incarnations[p.Node] = p.Incarnation
 		} else {
@@ -101,15 +102,16 @@ func formatNodes(numbers []int32) string {
 
 // leaderlessMonitor logs a warning when a shard has had no leader for a while. It is used by one goroutine.
 type leaderlessMonitor struct {
-	node            *Node
+	groups          shardGroups
+	logger          *slog.Logger
 	since, loggedAt time.Time
 }
 
 // check logs which nodes the first shard without a leader is waiting for.
-func (l *leaderlessMonitor) check() {
+func (l *leaderlessMonitor) check(dataShards int) {
 	missing := ""
-	for number := range record.Shard(l.node.Shards() + 1) {
-		if missing = l.node.Group(number).MissingVoters(); missing != "" {
+	for number := range record.Shard(dataShards + 1) {
+		if missing = l.groups.Group(number).MissingVoters(); missing != "" {
 			break
 		}
 	}
@@ -121,6 +123,6 @@ func (l *leaderlessMonitor) check() {
 		l.since = now
 	case now.Sub(l.since) > leaderlessLogDelay && now.Sub(l.loggedAt) > leaderlessEvery:
 		l.loggedAt = now
-		l.node.config.Logger.Warn("no leader: "+missing, "for", now.Sub(l.since).Round(time.Second))
+		l.logger.Warn("no leader: "+missing, "for", now.Sub(l.since).Round(time.Second))
 	}
 }

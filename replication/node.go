@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/members"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log"
@@ -108,43 +109,40 @@ func (c *Config) setDefaults() error {
 	return nil
 }
 
-// Node is a member of the cluster. It runs the Raft groups of all shards.
+// Node is a member of the cluster. It runs the Raft groups of all shards, and owns the identity, which says
+// how many there are.
 type Node struct {
-	config           Config
-	process          process
-	endpoint         *transport.Endpoint
-	ctx              context.Context // ends when the node is closed
-	cancel           context.CancelFunc
-	joinLock         chan struct{} // used as a mutex; held while the node joins a cluster
-	membershipSignal chan struct{} // capacity 1; triggers a check of the members
-	logEndLock       chan struct{} // used as a mutex; guards recordedLogEnd and its file
-	recordedLogEnd   record.Position
-	disabledGates    disabledGates // only set by tests
-	leaderWatch      *leaderWatch
-	rivalWatch       *rivalWatch
-	fence            *fence
-	balancer         *balancer
-	preference       *leaderPreference
-	pauses           *cutPauses
-	running          sync.WaitGroup          // goroutines started by spawn
-	nodeSet          atomic.Pointer[nodeSet] // replaced by runMembership
-	advisedJoin      bool                    // belongs to runMembership
-	admit            func(context.Context, members.Applicant) (*members.Registry, error)
+	config        Config
+	endpoint      *transport.Endpoint
+	ctx           context.Context // ends when the node is closed
+	cancel        context.CancelFunc
+	changed       signal        // see host.changed
+	disabledGates disabledGates // only set by tests
+	roster        *Roster
+	discovery     *Discovery
+	membership    *Membership
+	rivalWatch    *rivalWatch
+	leaderWatch   *leaderWatch
+	balancer      *balancer
+	preference    *leaderPreference
+	pauses        *cutPauses
+	running       sync.WaitGroup // goroutines started by spawn
 
-	rejoining       atomic.Bool // this incarnation replaces one that lost data, and has not caught up
+	startLock      chan struct{} // used as a mutex; held while groups start and the identity records that, and by Close
+	logEndLock     chan struct{} // used as a mutex; guards recordedLogEnd and its file
+	recordedLogEnd record.Position
+
 	repairsCanceled atomic.Bool // set by CancelRepairs
 	handicaps       sync.Map    // the Handicap of each node
 
 	stopping  atomic.Bool               // set by EndWrites
 	heldUntil atomic.Pointer[time.Time] // No proposal passes a group's proposeGate before then.
 
-	mu       sync.Mutex // guards the fields below
-	identity *identityFile
-	groups   map[record.Shard]*Group
-	machines func(record.Shard) StateMachine
-	offered  *members.Registry // the newest one, which may not be adopted yet
-	closed   bool
-	moved    map[int32]string // addresses from greetings, which the registry does not have yet
+	mu       sync.Mutex                      // guards the fields below
+	identity *identityFile                   // replaced, never modified, and only after the file has the new one
+	groups   map[record.Shard]*Group         // never loses a group
+	machines func(record.Shard) StateMachine // set by Start
+	closed   bool                            // No goroutine is added to running once it is set.
 }
 
 // New returns a node that does nothing until Start is called.
@@ -164,34 +162,77 @@ func New(config Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		config: config, offered: known, identity: identity, groups: map[record.Shard]*Group{},
-		process: process{ID: rand.Text(), Safeguards: config.Safeguards}, moved: map[int32]string{},
-		joinLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
+		config: config, identity: identity, groups: map[record.Shard]*Group{},
+		startLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), changed: make(signal, 1),
 	}
-	n.rivalWatch, n.balancer, n.pauses = newRivalWatch(n), &balancer{node: n}, newCutPauses(n)
-	n.fence = &fence{node: n}
-	n.preference = &leaderPreference{node: n}
+	n.balancer, n.pauses, n.preference = &balancer{node: n}, newCutPauses(n), &leaderPreference{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.nodeSet.Store(newNodeSet(known, config.Node, config.Peers))
+	h := &host{
+		self: n.self(), fs: config.FS, dir: config.Dir, logger: config.Logger, ctx: n.ctx, spawn: n.spawn,
+		exit: config.Fatal, fatal: n.fatal, identity: n.currentIdentity, changed: n.changed,
+	}
+	metadata := func() *raftInstance { return n.Group(record.Metadata).currentInstance() }
+	n.roster = newRoster(h, &config, known)
+	n.rivalWatch = newRivalWatch(h, n.roster, metadata)
+	fence := &fence{host: h, roster: n.roster, metadata: metadata}
+	n.membership = &Membership{host: h, roster: n.roster, groups: n, checkSpace: config.Log.CheckSpace, demoteAfter: n.Stretch(demotionDelay)}
+	n.discovery = &Discovery{
+		host: h, roster: n.roster, rivalWatch: n.rivalWatch, fence: fence, groups: n,
+		process: process{ID: rand.Text(), Safeguards: config.Safeguards},
+		level:   config.Level, dataShards: config.DataShards, gathersLeaders: config.Load != nil, resolve: config.Network.Resolve,
+		enter: n.enterCluster, neededJoiner: n.membership.neededJoiner,
+	}
 	n.endpoint = transport.New(transport.Config{
-		Self: identity.peer(), Peers: n.Addresses(), Listen: config.Listen, Network: config.Network, Pool: config.Pool, Logger: config.Logger,
+		Self: identity.peer(), Peers: n.roster.Addresses(), Listen: config.Listen, Network: config.Network, Pool: config.Pool, Logger: config.Logger,
 		Timeout:         max(2*config.HeartbeatTimeout, 500*time.Millisecond),
 		DiskHang:        config.Log.HangTimeout(),
 		OnPeerGone:      n.onPeerGone,
 		OnPeerConnected: n.onPeerConnected,
 		OnForeignPeer:   n.rivalWatch.onForeignPeer,
 		OnForeignCaller: n.rivalWatch.onRival,
-		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == members.Removed },
+		IsRemoved:       func(node int32) bool { return n.roster.Registry().State(node) == members.Removed },
 		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
 		OnStranger:      n.rivalWatch.onStranger,
-		OnJoin:          n.handleJoin,
+		OnJoin:          n.discovery.handleJoin,
 
-		HasSuperseded: n.hasSuperseded, OnSuperseded: n.fence.onSuperseded, OnSupersededJoin: n.fencingResponse,
+		HasSuperseded: n.roster.hasSuperseded, OnSuperseded: fence.onSuperseded, OnSupersededJoin: fence.fencingResponse,
 	}, identity.Cluster)
+	h.endpoint = n.endpoint
 	n.leaderWatch = newLeaderWatch(n)
 	n.registerHandlers()
 	return n, nil
 }
+
+// registerHandlers registers the handlers of the reserved call kinds.
+func (n *Node) registerHandlers() {
+	n.endpoint.Handle(kinds.CallClusterInfo, true, n.discovery.handleClusterInfo)
+	n.endpoint.Handle(kinds.CallProcess, true, n.discovery.handleProcess)
+	n.endpoint.Handle(kinds.CallCaughtUp, false, n.membership.handleCaughtUp)
+	n.endpoint.Handle(kinds.CallPause, false, n.pauses.handlePause)
+	n.endpoint.Handle(kinds.CallCalm, false, n.balancer.handleCalm)
+	n.endpoint.Handle(kinds.CallResume, false, n.pauses.handleResume)
+	n.endpoint.Handle(kinds.CallStopping, false, n.handleStopping)
+	n.endpoint.Handle(kinds.CallRegistry, false, n.roster.handleRegistry)
+	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
+	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)
+	n.endpoint.Handle(kinds.CallPlanFetches, false, n.handlePlanFetches)
+	n.endpoint.Handle(kinds.CallFitToLead, false, n.preference.handleFitToLead)
+	n.endpoint.Handle(kinds.CallAcknowledged, false, n.handleAcknowledged)
+	n.endpoint.Handle(kinds.CallHasLeader, false, n.handleHasLeader)
+	n.endpoint.Handle(kinds.CallLeaderContact, false, n.leaderWatch.handleLeaderContact)
+	n.endpoint.Handle(kinds.CallTerm, false, n.handleTerm)
+	n.endpoint.Handle(kinds.CallWatchCommits, false, n.handleWatchCommits)
+	n.endpoint.Handle(kinds.CallRetainEntries, false, n.handleRetainEntries)
+}
+
+// Roster returns the list of the cluster's nodes.
+func (n *Node) Roster() *Roster { return n.roster }
+
+// Discovery returns the part that forms or joins a cluster, and receives the applications of other nodes.
+func (n *Node) Discovery() *Discovery { return n.discovery }
+
+// Membership returns the part that gives and takes the nodes' votes.
+func (n *Node) Membership() *Membership { return n.membership }
 
 func (n *Node) self() transport.Peer {
 	return transport.Peer{Node: n.config.Node, Incarnation: n.config.Incarnation}
@@ -221,13 +262,13 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	n.mu.Lock()
 	n.machines = machines
 	n.mu.Unlock()
-	if others := n.otherNodes(); len(others) > 0 && n.config.Listen == "" {
+	if others := n.roster.otherNodes(); len(others) > 0 && n.config.Listen == "" {
 		return fmt.Errorf("the node of %s is in a cluster with the nodes %s, but has no cluster address: pass --raft %s",
-			n.config.Dir, formatNodes(others), n.Addresses()[n.config.Node])
+			n.config.Dir, formatNodes(others), n.roster.Addresses()[n.config.Node])
 	}
-	greets := n.Listens() && n.currentIdentity().isFormed()
+	greets := n.roster.Listens() && n.currentIdentity().isFormed()
 	if greets {
-		if err := n.greetAll(false); err != nil {
+		if err := n.discovery.greetAll(false); err != nil {
 			return err
 		}
 	}
@@ -237,19 +278,19 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	if err := n.startOrFound(); err != nil {
 		return err
 	}
-	if !n.hasOtherVoters() {
+	if !n.roster.hasOtherVoters() {
 		n.startElections()
 	}
-	n.noteAddresses()
-	n.spawn(n.runMembership)
+	n.roster.noteAddresses()
+	n.spawn(n.runUpkeep)
 	if n.config.Listen == "" {
 		return nil
 	}
 	if len(n.config.Join) > 0 {
-		n.spawn(n.runJoin)
+		n.spawn(n.discovery.runJoin)
 	}
 	if greets {
-		n.spawn(n.runGreetings)
+		n.spawn(n.discovery.runGreetings)
 	}
 	n.spawn(n.leaderWatch.run)
 	return n.watchBackups()
@@ -257,12 +298,12 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 
 func (n *Node) startOrFound() error {
 	if n.currentIdentity().isFormed() {
-		if err := n.rivalWatch.claimPeers(); err != nil {
+		if err := n.discovery.claimPeers(); err != nil {
 			return err
 		}
-		n.joinLock <- struct{}{}
+		n.startLock <- struct{}{}
 		err := n.startGroups()
-		<-n.joinLock
+		<-n.startLock
 		if err == nil {
 			err = n.rivalWatch.awaitStrangers()
 		}
@@ -274,10 +315,46 @@ func (n *Node) startOrFound() error {
 	switch err := n.rivalWatch.awaitStrangers(); {
 	case err != nil || n.currentIdentity().isFormed():
 		return err
-	case n.isSoleMember():
-		return n.createCluster(nil)
+	case n.rivalWatch.isSoleMember():
+		return n.discovery.createCluster(nil)
 	}
-	n.spawn(n.runBootstrap)
+	n.spawn(n.discovery.runBootstrap)
+	return nil
+}
+
+// enterCluster stores a cluster in the identity and starts the groups. It does nothing if the node already
+// belongs to that cluster.
+func (n *Node) enterCluster(ctx context.Context, info *clusterInfo, from int32) error {
+	select {
+	case n.startLock <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-n.startLock }()
+	if n.ctx.Err() != nil {
+		return ErrClosed
+	}
+	identity := *n.currentIdentity()
+	if identity.isFormed() {
+		if identity.Cluster != info.cluster {
+			return fmt.Errorf("node %d belongs to cluster %x, not to %x", n.config.Node, identity.Cluster, info.cluster)
+		}
+		return nil
+	}
+	identity.Cluster, identity.DataShards, identity.members = info.cluster, info.dataShards, info.members
+	if err := n.setIdentity(&identity); err != nil {
+		n.fatal(fmt.Errorf("store the cluster in the identity: %w", err))
+		return err
+	}
+	id, _ := n.Cluster()
+	n.config.Logger.Info("joined the cluster", "cluster", id, "data_shards", info.dataShards, "from", from,
+		"founder", slices.Contains(info.members, n.self()))
+	if err := n.startGroups(); err != nil {
+		n.fatal(err)
+		return err
+	}
+	n.endpoint.SetCluster(info.cluster)
+	n.changed.raise()
 	return nil
 }
 
@@ -307,7 +384,7 @@ func (n *Node) startGroups() error {
 	return n.setIdentity(&identity)
 }
 
-// setIdentity stores and replaces the identity. The caller holds joinLock, or Start has not returned.
+// setIdentity stores and replaces the identity. The caller holds startLock, or Start has not returned.
 func (n *Node) setIdentity(identity *identityFile) error {
 	if err := identity.save(n.config.FS, n.config.Dir); err != nil {
 		return err
@@ -327,9 +404,6 @@ func (n *Node) currentIdentity() *identityFile {
 	defer n.mu.Unlock()
 	return n.identity
 }
-
-// isJoining reports whether this node is meant for a cluster that exists, so that it must not form one.
-func (n *Node) isJoining() bool { return len(n.config.Join) > 0 || n.Registry().Revision > 0 }
 
 // Group returns the group of a shard. It can be called for any shard at any time; Group.Ready reports whether
 // the group is running.
@@ -429,7 +503,7 @@ func (n *Node) Peers() []PeerStatus {
 // is first. The preferred leaders precede the others, and draining nodes come last. Handicaps do not count,
 // because the nodes may disagree about them.
 func (n *Node) candidacyOrder(failed int32) int {
-	nodes := n.Nodes()
+	nodes := n.roster.Nodes()
 	at := slices.Index(nodes, failed)
 	turns := slices.Concat(nodes[at+1:], nodes[:max(0, at)])
 	slices.SortStableFunc(turns, func(a, b int32) int {
@@ -448,9 +522,9 @@ func (n *Node) onPeerGone(node int32) {
 // onPeerConnected is called by the transport when a node has connected.
 func (n *Node) onPeerConnected(peer transport.Peer) {
 	n.rivalWatch.forget(peer.Node)
-	n.wakeMembership()
+	n.changed.raise()
 	n.spawn(func() { n.sendAcknowledged(peer) })
-	n.spawn(func() { n.announceAddress(peer.Node) })
+	n.spawn(func() { n.discovery.announceAddress(peer.Node) })
 }
 
 func (n *Node) startElections() {
@@ -475,8 +549,8 @@ func (n *Node) Close() error {
 	n.closed = true
 	n.mu.Unlock()
 	n.cancel()
-	n.joinLock <- struct{}{} // prevents further starts
-	defer func() { <-n.joinLock }()
+	n.startLock <- struct{}{} // prevents further starts
+	defer func() { <-n.startLock }()
 	var all sync.WaitGroup
 	groups := n.allGroups()
 	errs := make([]error, len(groups))

@@ -17,8 +17,8 @@ type process struct {
 	Safeguards []string `json:"safeguards,omitempty"`
 }
 
-func (n *Node) handleProcess(context.Context, transport.Peer, []byte) ([]byte, error) {
-	return json.Marshal(n.process)
+func (d *Discovery) handleProcess(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return json.Marshal(d.process)
 }
 
 // parseProcess takes the results of a CallProcess.
@@ -31,8 +31,8 @@ func parseProcess(response []byte, failure error) (p process, err error) {
 }
 
 // Safeguards returns Config.Safeguards of a node, and whether the node has told them.
-func (n *Node) Safeguards(ctx context.Context, node int32) (_ []string, known bool) {
-	p, err := parseProcess(n.endpoint.Call(ctx, node, kinds.CallProcess, nil))
+func (d *Discovery) Safeguards(ctx context.Context, node int32) (_ []string, known bool) {
+	p, err := parseProcess(d.endpoint.Call(ctx, node, kinds.CallProcess, nil))
 	return p.Safeguards, err == nil
 }
 
@@ -48,15 +48,15 @@ func checkSafeguards(newcomer, member process, memberNode int32) error {
 
 // checkOwnSafeguards stops this node if it is more open than the member whose cluster it is about to
 // join. A node with configured peers makes no application that the member could reject.
-func (n *Node) checkOwnSafeguards(ctx context.Context, member int32) error {
+func (d *Discovery) checkOwnSafeguards(ctx context.Context, member int32) error {
 	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)
 	defer cancel()
-	other, err := parseProcess(n.endpoint.Call(ctx, member, kinds.CallProcess, nil))
+	other, err := parseProcess(d.endpoint.Call(ctx, member, kinds.CallProcess, nil))
 	if err != nil {
 		return err
 	}
-	if err = checkSafeguards(n.process, other, member); err != nil {
-		n.config.Fatal(fmt.Errorf("cannot join the cluster: %w", err))
+	if err = checkSafeguards(d.process, other, member); err != nil {
+		d.exit(fmt.Errorf("cannot join the cluster: %w", err))
 	}
 	return err
 }

@@ -25,9 +25,9 @@ const (
 )
 
 // isPromotable reports whether a peer lacks a vote in a shard that this node leads, and may get it now.
-func (n *Node) isPromotable(peer transport.Peer) bool {
+func (m *Membership) isPromotable(peer transport.Peer) bool {
 	lacksVote := false
-	for _, g := range n.allGroups() {
+	for _, g := range m.groups.allGroups() {
 		if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 && !slices.Contains(in.voters(), peer) {
 			if !g.isNearlyCaughtUp(in, peer) {
 				return false
@@ -35,44 +35,44 @@ func (n *Node) isPromotable(peer transport.Peer) bool {
 			lacksVote = true
 		}
 	}
-	return lacksVote && n.isNextToJoin(peer.Node) && n.confirmsCaughtUp(peer)
+	return lacksVote && m.isNextToJoin(peer.Node) && m.confirmsCaughtUp(peer)
 }
 
 // isNextToJoin lets joins complete one at a time, so that the nodes of abandoned joins are never a
 // majority. If two leaders have begun with different nodes, the lower number goes first.
-func (n *Node) isNextToJoin(node int32) bool {
-	known := n.Registry()
-	first := slices.IndexFunc(known.Nodes, func(other members.Node) bool { return other.State == members.Joining && n.hasAnyVote(other.Node) })
+func (m *Membership) isNextToJoin(node int32) bool {
+	known := m.roster.Registry()
+	first := slices.IndexFunc(known.Nodes, func(other members.Node) bool { return other.State == members.Joining && m.hasAnyVote(other.Node) })
 	return first < 0 || known.Nodes[first].Node == node || known.State(node) != members.Joining
 }
 
-func (n *Node) hasAnyVote(node int32) bool {
-	return slices.ContainsFunc(n.allGroups(), func(g *Group) bool { return g.HasVote(node) })
+func (m *Membership) hasAnyVote(node int32) bool {
+	return slices.ContainsFunc(m.groups.allGroups(), func(g *Group) bool { return g.HasVote(node) })
 }
 
 // confirmsCaughtUp asks a peer whether it has caught up everywhere.
-func (n *Node) confirmsCaughtUp(peer transport.Peer) bool {
-	ctx, cancel := context.WithTimeout(n.ctx, caughtUpWait)
+func (m *Membership) confirmsCaughtUp(peer transport.Peer) bool {
+	ctx, cancel := context.WithTimeout(m.ctx, caughtUpWait)
 	defer cancel()
-	_, err := n.endpoint.CallControl(ctx, peer, kinds.CallCaughtUp, []byte{byte(n.Shards())})
+	_, err := m.endpoint.CallControl(ctx, peer, kinds.CallCaughtUp, []byte{byte(m.identity().shards())})
 	return err == nil
 }
 
 // handleCaughtUp responds with an error unless this node could vote in every shard. The request is the
 // number of data shards (u8), of which this node may not know all yet.
-func (n *Node) handleCaughtUp(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
+func (m *Membership) handleCaughtUp(ctx context.Context, _ transport.Peer, request []byte) ([]byte, error) {
 	if len(request) != 1 {
 		return nil, fmt.Errorf("count of shards of %d bytes: %w", len(request), record.ErrCorrupt)
 	}
-	if n.Shards() < int(request[0]) {
+	if m.identity().shards() < int(request[0]) {
 		return nil, ErrNotReady
 	}
-	for number := range record.Shard(n.Shards() + 1) {
-		if !n.Group(number).awaitCaughtUp(ctx) {
+	for number := range record.Shard(m.identity().shards() + 1) {
+		if !m.groups.Group(number).awaitCaughtUp(ctx) {
 			return nil, fmt.Errorf("shard %d: %w", number, ErrNotReady)
 		}
 	}
-	return nil, n.config.Log.CheckSpace()
+	return nil, m.checkSpace()
 }
 
 // awaitCaughtUp reports whether this node has the entries that it knows to be committed. It waits only
@@ -120,7 +120,7 @@ func (in *raftInstance) voters() (voters []transport.Peer) {
 
 // DependsOn reports whether the cluster relies on a peer's copy of the data. That is not so while the
 // peer joins, leaves or fills a new disk.
-func (n *Node) DependsOn(p PeerStatus) bool {
-	in := n.Group(record.Metadata).currentInstance()
-	return n.Registry().State(p.Node).Votes() && (in == nil || slices.Contains(in.voters(), transport.Peer{Node: p.Node, Incarnation: p.Incarnation}))
+func (m *Membership) DependsOn(p PeerStatus) bool {
+	in := m.groups.Group(record.Metadata).currentInstance()
+	return m.roster.Registry().State(p.Node).Votes() && (in == nil || slices.Contains(in.voters(), transport.Peer{Node: p.Node, Incarnation: p.Incarnation}))
 }

@@ -61,7 +61,7 @@ func (n *Node) rejoin(lost []string) error {
 // Several nodes may be incomplete at once, so a node whose vote the others need returns a *VoteNeededError, as in
 // RejoinAfterDamage. In all other cases, rejoinIfIncomplete returns cause.
 func (n *Node) rejoinIfIncomplete(cause error) error {
-	if !errors.Is(cause, record.ErrCorrupt) || !n.hasOtherVoters() {
+	if !errors.Is(cause, record.ErrCorrupt) || !n.roster.hasOtherVoters() {
 		return cause
 	}
 	if waiting := awaitStableLeaders(n.ctx, n.endpoint, n.config.HeartbeatTimeout); waiting != "" {
@@ -206,7 +206,6 @@ func listBackups(fs log.FS, dir string) ([]string, error) {
 func (n *Node) watchBackups() error {
 	paths, err := listBackups(n.config.FS, n.config.Dir)
 	if err == nil && len(paths) > 0 {
-		n.rejoining.Store(true)
 		n.spawn(func() { n.runBackupRemoval(paths) })
 	}
 	return err
@@ -226,7 +225,6 @@ func (n *Node) runBackupRemoval(paths []string) {
 			return
 		}
 	}
-	n.rejoining.Store(false)
 	n.config.Logger.Info("node has caught up: removing the backup")
 }
 

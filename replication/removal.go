@@ -13,15 +13,14 @@ import (
 
 // removeLeaving takes the votes of the nodes that are leaving, one at a time, as long as the others
 // have a majority. This node is removed by its successor.
-func (g *Group) removeLeaving(in *raftInstance) {
-	n := g.node
+func (m *Membership) removeLeaving(in *raftInstance) {
 	for _, server := range in.servers() {
 		peer, err := transport.ParseServerID(server.ID)
-		if err != nil || peer == n.self() || !n.Registry().State(peer.Node).IsGoing() {
+		if err != nil || peer == m.self || !m.roster.Registry().State(peer.Node).IsGoing() {
 			continue
 		}
-		if n.hasQuorum(slices.DeleteFunc(in.servers(), func(s raft.Server) bool { return s.ID == server.ID })) {
-			g.changeMembership(in, "remove a node", peer, func() raft.IndexFuture { return in.raft.RemoveServer(server.ID, 0, membershipTimeout) })
+		if m.hasQuorum(slices.DeleteFunc(in.servers(), func(s raft.Server) bool { return s.ID == server.ID })) {
+			in.group.changeMembership(in, "remove a node", peer, func() raft.IndexFuture { return in.raft.RemoveServer(server.ID, 0, membershipTimeout) })
 		}
 	}
 }
@@ -70,9 +69,9 @@ func (g *Group) HasVote(node int32) bool {
 
 // CheckRemoval returns an error unless, in every shard, a majority of the voters would be connected
 // with this node once the nodes for which goes returns true are removed.
-func (n *Node) CheckRemoval(goes func(node int32) bool) error {
-	for number := range record.Shard(n.Shards() + 1) {
-		in := n.Group(number).currentInstance()
+func (m *Membership) CheckRemoval(goes func(node int32) bool) error {
+	for number := range record.Shard(m.identity().shards() + 1) {
+		in := m.groups.Group(number).currentInstance()
 		if in == nil || len(in.servers()) == 0 {
 			return fmt.Errorf("shard %d: %w", number, ErrNotReady)
 		}
@@ -83,7 +82,7 @@ func (n *Node) CheckRemoval(goes func(node int32) bool) error {
 		if len(staying) == 0 {
 			return members.Refuse("no other node has all the data; let one join and catch up first")
 		}
-		if missing := n.describeMissing(staying); missing != "" {
+		if missing := m.describeMissing(staying); missing != "" {
 			return members.Refuse("the other nodes would have no majority: %s", missing)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
 
@@ -36,7 +35,9 @@ type rival struct {
 // A rivalWatch keeps a node from taking writes beside another cluster that clients may mistake for its
 // own. It knows the rivals and the strangers that the transport has reported.
 type rivalWatch struct {
-	node *Node
+	*host
+	roster   *Roster
+	metadata func() *raftInstance // nil while the metadata's Raft does not run
 
 	// hasWaited is set once awaitStrangers has returned. Until then a report makes Start fail, and
 	// afterwards it is fatal.
@@ -49,13 +50,13 @@ type rivalWatch struct {
 	foreignPeers map[int32]bool  // the voters that belong to another cluster according to their last connection
 }
 
-func newRivalWatch(n *Node) *rivalWatch {
-	return &rivalWatch{node: n, rivals: map[int32]rival{}, foreignPeers: map[int32]bool{}}
+func newRivalWatch(h *host, roster *Roster, metadata func() *raftInstance) *rivalWatch {
+	return &rivalWatch{host: h, roster: roster, metadata: metadata, rivals: map[int32]rival{}, foreignPeers: map[int32]bool{}}
 }
 
 // NoteRestore tells the node that its cluster came from a backup. After a restore by an earlier release,
 // its identity looks like that of a node that has lost its disk.
-func (n *Node) NoteRestore() { n.rivalWatch.wasRestored.Store(true) }
+func (d *Discovery) NoteRestore() { d.rivalWatch.wasRestored.Store(true) }
 
 func (w *rivalWatch) onRival(node int32, cluster [16]byte) {
 	w.mu.Lock()
@@ -63,7 +64,7 @@ func (w *rivalWatch) onRival(node int32, cluster [16]byte) {
 	w.mu.Unlock()
 	if w.hasWaited.Load() {
 		if err := w.rivalError(); err != nil {
-			w.node.config.Fatal(err)
+			w.exit(err)
 		}
 	}
 }
@@ -71,26 +72,25 @@ func (w *rivalWatch) onRival(node int32, cluster [16]byte) {
 // onForeignPeer is called by the transport when a node belongs to another cluster. If most nodes do, this
 // node has the wrong data directory.
 func (w *rivalWatch) onForeignPeer(node int32, cluster [16]byte) {
-	n := w.node
-	votes := n.Registry().State(node).Votes()
-	if votes || n.IsConfigured(node) { // The address of an abandoned joiner may be put to any use.
+	votes := w.roster.Registry().State(node).Votes()
+	if votes || w.roster.IsConfigured(node) { // The address of an abandoned joiner may be put to any use.
 		w.onRival(node, cluster)
 	}
-	if !votes || !w.hasWaited.Load() || n.isSoleVoter() || n.hasSuperseded(cluster) {
+	if !votes || !w.hasWaited.Load() || w.isSoleVoter() || w.roster.hasSuperseded(cluster) {
 		return
 	}
 	w.mu.Lock()
 	w.foreignPeers[node] = true
 	count := len(w.foreignPeers)
 	w.mu.Unlock()
-	own := n.currentIdentity().Cluster
-	switch total := len(n.Voters()); {
+	own := w.identity().Cluster
+	switch total := len(w.roster.Voters()); {
 	case total == 2:
-		n.fatal(fmt.Errorf("data directory %s belongs to cluster %x, and node %d to cluster %x: if one of the two has lost its directory, restart that one with --join and an empty one",
-			n.config.Dir, own, node, cluster))
+		w.fatal(fmt.Errorf("data directory %s belongs to cluster %x, and node %d to cluster %x: if one of the two has lost its directory, restart that one with --join and an empty one",
+			w.dir, own, node, cluster))
 	case count > total/2:
-		n.fatal(fmt.Errorf("data directory %s belongs to cluster %x, the other nodes to cluster %x: use a data directory of that cluster or an empty one",
-			n.config.Dir, own, cluster))
+		w.fatal(fmt.Errorf("data directory %s belongs to cluster %x, the other nodes to cluster %x: use a data directory of that cluster or an empty one",
+			w.dir, own, cluster))
 	}
 }
 
@@ -111,7 +111,7 @@ func (w *rivalWatch) currentRivals(withSuperseded bool) (most []int32) {
 	byCluster := map[[16]byte][]int32{}
 	for _, node := range slices.Sorted(maps.Keys(w.rivals)) {
 		cluster := w.rivals[node].cluster
-		if !withSuperseded && w.node.hasSuperseded(cluster) {
+		if !withSuperseded && w.roster.hasSuperseded(cluster) {
 			continue
 		}
 		if byCluster[cluster] = append(byCluster[cluster], node); len(byCluster[cluster]) > len(most) {
@@ -125,14 +125,13 @@ func (w *rivalWatch) currentRivals(withSuperseded bool) (most []int32) {
 // rival does not stop a node that the operator has restored or recovered, or whose members include that rival:
 // such a rival has no majority, or fails this check at its own start.
 func (w *rivalWatch) rivalError() error {
-	n := w.node
 	rivals := w.currentRivals(false)
 	switch {
-	case len(rivals) == 0 || !n.isSoleVoter():
+	case len(rivals) == 0 || !w.isSoleVoter():
 		return nil
-	case isSoleFounder(n.currentIdentity()) && !w.wasRestored.Load() && !slices.Contains(n.Nodes(), rivals[0]):
+	case isSoleFounder(w.identity()) && !w.wasRestored.Load() && !slices.Contains(w.roster.Nodes(), rivals[0]):
 		return fmt.Errorf("node %d runs another cluster in which this node is a member, and %s has a cluster of its own: "+
-			"if this node had lost its disk, move that directory away and pass --join with the --raft address of node %[1]d; otherwise stop node %[1]d", rivals[0], n.config.Dir)
+			"if this node had lost its disk, move that directory away and pass --join with the --raft address of node %[1]d; otherwise stop node %[1]d", rivals[0], w.dir)
 	case len(rivals) > 1 || !w.hasWaited.Load():
 		return w.twoClustersError(rivals)
 	}
@@ -142,52 +141,50 @@ func (w *rivalWatch) rivalError() error {
 func (w *rivalWatch) twoClustersError(rivals []int32) error {
 	return fmt.Errorf("%s to another cluster than %s, and both clusters could take writes: stop the nodes whose data you give up, "+
 		"or recover this node with --take-over, which stops those of its former cluster; %s",
-		describeNodes(rivals, "belongs", "belong"), w.node.config.Dir, oneCopyOnly)
+		describeNodes(rivals, "belongs", "belong"), w.dir, oneCopyOnly)
 }
 
 // giveWayAt takes an address at which a greeting has found another cluster. It returns an error if that is
 // a configured peer and this node is alone. Such a node must stop before it dials its peers, since a
 // healthy single node would take it for a rival and stop too. Raft does not run yet, so the files decide.
 func (w *rivalWatch) giveWayAt(address string) error {
-	n := w.node
-	identity := n.currentIdentity()
+	identity := w.identity()
 	beganAlone := len(identity.members) == 0 || isSoleFounder(identity)
-	others := n.otherNodes()
-	peer := slices.IndexFunc(others, func(node int32) bool { return n.config.Peers[node] == address })
-	if peer < 0 || !beganAlone || slices.ContainsFunc(others, func(node int32) bool { return n.Registry().Find(node).State.Votes() }) {
+	others := w.roster.otherNodes()
+	peer := slices.IndexFunc(others, func(node int32) bool { return w.roster.configured[node] == address })
+	if peer < 0 || !beganAlone || slices.ContainsFunc(others, func(node int32) bool { return w.roster.Registry().Find(node).State.Votes() }) {
 		return nil
 	}
 	return w.twoClustersError(others[peer : peer+1])
 }
 
-func (n *Node) isSoleVoter() bool {
-	in := n.Group(record.Metadata).currentInstance()
-	return in != nil && slices.Equal(in.voters(), []transport.Peer{n.self()})
+func (w *rivalWatch) isSoleVoter() bool {
+	in := w.metadata()
+	return in != nil && slices.Equal(in.voters(), []transport.Peer{w.self})
 }
 
 // claimPeers delays the first start after a restore. The backup may have been restored on the other
 // machines too, and they may be down or cut off. The node therefore serves only once a majority of its
 // configured peers belong to its cluster, which can be true of only one restore.
-func (w *rivalWatch) claimPeers() error {
-	n := w.node
-	if _, err := n.config.FS.Stat(n.config.FS.PathJoin(n.config.Dir, RestoredName)); errors.Is(err, iofs.ErrNotExist) {
+func (d *Discovery) claimPeers() error {
+	if _, err := d.fs.Stat(d.fs.PathJoin(d.dir, RestoredName)); errors.Is(err, iofs.ErrNotExist) {
 		return nil
 	}
-	others := n.otherNodes()
+	others := d.roster.otherNodes()
 	if len(others) == 0 {
-		if slices.ContainsFunc(n.config.Join, func(address string) bool { return address != n.ownAddress() }) {
-			return fmt.Errorf("%s was restored, so it is a new cluster and cannot join one: leave out --join; %s", n.config.Dir, oneCopyOnly)
+		if slices.ContainsFunc(d.roster.joinAt, func(address string) bool { return address != d.roster.ownAddress() }) {
+			return fmt.Errorf("%s was restored, so it is a new cluster and cannot join one: leave out --join; %s", d.dir, oneCopyOnly)
 		}
 		return nil
 	}
-	n.config.Logger.Info("the directory was restored: waiting for the peers, which need empty directories", "nodes", others)
-	for start := time.Now(); time.Since(start) < restoredWait && pause(bootstrapRetryInterval, n.ctx.Done()); {
-		infos, _ := n.exchangeClusterInfoWithAll(others, bootstrapCallTimeout) // A peer responds only once it has joined.
+	d.logger.Info("the directory was restored: waiting for the peers, which need empty directories", "nodes", others)
+	for start := time.Now(); time.Since(start) < restoredWait && pause(bootstrapRetryInterval, d.ctx.Done()); {
+		infos, _ := d.exchangeClusterInfoWithAll(others, bootstrapCallTimeout) // A peer responds only once it has joined.
 		joined := len(slices.DeleteFunc(infos, func(info *clusterInfo) bool { return info == nil }))
-		if joined+1 > len(n.Nodes())/2 {
+		if joined+1 > len(d.roster.Nodes())/2 {
 			return nil
 		}
 	}
 	return fmt.Errorf("%s was restored, so it is a new cluster, and no majority of --peers has joined it: %s; start them first with the same --peers, or replace --peers by --raft",
-		n.config.Dir, oneCopyOnly)
+		d.dir, oneCopyOnly)
 }

@@ -29,7 +29,7 @@ func (n *Node) CancelRepairs() { n.repairsCanceled.Store(true) }
 // log are known to be committed and are applied, because Replay only includes applied entries. Close calls it.
 func (n *Node) HandOverLeadership() {
 	n.preference.retiring.Store(true)
-	if len(n.otherNodes()) == 0 {
+	if len(n.roster.otherNodes()) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, shutdownTimeout)
@@ -103,7 +103,7 @@ func (in *raftInstance) mayStillApply(last record.Index) bool {
 	_, leader := in.raft.LeaderWithID()
 	return slices.ContainsFunc(node.endpoint.Peers(), func(p transport.PeerStatus) bool {
 		return p.Connected && p.ServerID() == leader
-	}) || node.hasQuorum(in.raft.GetConfiguration().Configuration().Servers)
+	}) || node.membership.hasQuorum(in.raft.GetConfiguration().Configuration().Servers)
 }
 
 // lastUnappliedUpTo returns the last entry up to an index that Raft will still pass to the state machine, or 0.

@@ -409,7 +409,7 @@ func (j *installJob) fetchFromAny(from, through record.Index) (*transport.Fetche
 		j.sourcesUsed[j.leader] = true
 		return fetched, nil
 	}
-	sources := append([]int32{j.source, j.leader}, j.group.node.otherNodes()...)
+	sources := append([]int32{j.source, j.leader}, j.group.node.roster.otherNodes()...)
 	var first error
 	for i, source := range sources {
 		if slices.Contains(sources[:i], source) {

@@ -56,7 +56,7 @@ func (n *Node) logFillsDisk() bool {
 func (n *Node) isDispensable() bool {
 	ctx, cancel := context.WithTimeout(n.ctx, blockedCheckInterval)
 	defer cancel()
-	voters := n.Voters()
+	voters := n.roster.Voters()
 	return len(voters) >= 3 && slices.Contains(voters, n.config.Node) && !slices.ContainsFunc(voters, func(node int32) bool {
 		if node == n.config.Node {
 			return false

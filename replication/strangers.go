@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
 
@@ -21,42 +20,40 @@ const strangerWait = 2*transport.MaxRedialBackoff + 100*time.Millisecond
 // its cluster. With other nodes to ask, that only means that this one's registry is behind.
 func (w *rivalWatch) onStranger(node int32) {
 	if err := w.strangerError(node); err != nil && w.hasWaited.Load() {
-		w.node.config.Fatal(err)
+		w.exit(err)
 	}
 	w.stranger.Store(node)
 }
 
 // awaitStrangers returns an error if this node takes itself for the only voter, and another one disagrees.
 func (w *rivalWatch) awaitStrangers() error {
-	n := w.node
 	defer w.hasWaited.Store(true)
-	if !n.Listens() || !n.isSoleMember() && !n.isSoleVoter() {
+	if !w.roster.Listens() || !w.isSoleMember() && !w.isSoleVoter() {
 		return nil
 	}
-	pause(strangerWait, n.ctx.Done())
+	pause(strangerWait, w.ctx.Done())
 	return cmp.Or(w.strangerError(w.stranger.Load()), w.rivalError())
 }
 
 func (w *rivalWatch) strangerError(node int32) error {
-	n := w.node
 	switch {
-	case node == 0 || !n.isSoleMember():
+	case node == 0 || !w.isSoleMember():
 		return nil
-	case !n.currentIdentity().isFormed():
-		return fmt.Errorf("node %d runs a cluster in which this node is a member, and %s is empty: pass --join with the --raft address of node %[1]d", node, n.config.Dir)
+	case !w.identity().isFormed():
+		return fmt.Errorf("node %d runs a cluster in which this node is a member, and %s is empty: pass --join with the --raft address of node %[1]d", node, w.dir)
 	}
 	return fmt.Errorf("node %d has joined this cluster since %s was last used, so that directory is outdated: move it away, and pass --join with the --raft address of node %[1]d",
-		node, n.config.Dir)
+		node, w.dir)
 }
 
 // isSoleMember reports whether this node is a cluster by itself, or is about to found one.
-func (n *Node) isSoleMember() bool {
-	if len(n.otherNodes()) > 0 {
+func (w *rivalWatch) isSoleMember() bool {
+	if len(w.roster.otherNodes()) > 0 {
 		return false
 	}
-	if !n.currentIdentity().isFormed() {
-		return !n.isJoining()
+	if !w.identity().isFormed() {
+		return !w.roster.isJoining()
 	}
-	in := n.Group(record.Metadata).currentInstance() // The file with the registry may be lost.
+	in := w.metadata() // The file with the registry may be lost.
 	return in != nil && len(in.servers()) == 1
 }

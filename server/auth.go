@@ -150,7 +150,7 @@ func (s *Server) openAccess() (*access.Control, error) {
 		PrincipalOf: mapping.Principal,
 		MaxSession:  time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
 	}
-	if s.replication.Listens() { // A single node is its own controller.
+	if s.replication.Roster().Listens() { // A single node is its own controller.
 		control.Lease = access.StartLease(s.replication.Stretch(rulesLease), s.broker.ConfirmMetadata, s.logger)
 		s.addCloser("lease of the access rules", control.Lease.Close)
 	}

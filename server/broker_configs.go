@@ -131,7 +131,7 @@ func (s *Server) metaConfigs(bound []kafka.BoundListener) map[string]string {
 		meta.KeyAutoCreateTopics:   strconv.FormatBool(c.autoCreateTopics()),
 		meta.KeyBrokerID:           strconv.Itoa(int(c.Node)),
 		meta.KeyDataShards:         strconv.Itoa(shards),
-		meta.KeyDefaultReplication: strconv.Itoa(len(s.replication.Nodes())),
+		meta.KeyDefaultReplication: strconv.Itoa(len(s.replication.Roster().Nodes())),
 		meta.KeyListeners:          strings.Join(listening, ","),
 		meta.KeyLogDirs:            c.Data,
 		meta.KeyNodeID:             strconv.Itoa(int(c.Node)),

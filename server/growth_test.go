@@ -115,8 +115,8 @@ func TestDeadJoinerDoesNotCount(t *testing.T) {
 		c := newSingle(t)
 		admitNode2(t, c.nodes[1])
 		time.Sleep(time.Second)
-		if node := c.nodes[1].replication; len(node.Nodes()) != 2 || len(node.Voters()) != 1 {
-			t.Fatalf("the nodes are %v, the voters %v", node.Nodes(), node.Voters())
+		if node := c.nodes[1].replication; len(node.Roster().Nodes()) != 2 || len(node.Roster().Voters()) != 1 {
+			t.Fatalf("the nodes are %v, the voters %v", node.Roster().Nodes(), node.Roster().Voters())
 		}
 		c.stopNode(1)
 		if err := c.disks[1].RemoveAll(DefaultData + "/raft/shard-001"); err != nil {
@@ -154,7 +154,7 @@ func TestLeftoverRegistryIsForgotten(t *testing.T) {
 		clone(t, other.disks[2], c.disks[2], DefaultData+"/registry")
 		c.start(2)
 		c.ready()
-		if got := c.nodes[1].replication.Nodes(); !slices.Equal(got, []int32{1, 2}) {
+		if got := c.nodes[1].replication.Roster().Nodes(); !slices.Equal(got, []int32{1, 2}) {
 			t.Errorf("the nodes are %v", got)
 		}
 	})
@@ -205,8 +205,8 @@ func TestRecoverRemembersRemovedNodes(t *testing.T) {
 		c.start(1)
 		c.ready()
 		node := c.nodes[1].replication
-		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != members.Removed || node.Registry().Voters() != 1 {
-			t.Errorf("cluster %s has become %s, with the nodes %v", before, after, node.Registry().Nodes)
+		if after, _ := node.Cluster(); after != before || node.Roster().Registry().State(3) != members.Removed || node.Roster().Registry().Voters() != 1 {
+			t.Errorf("cluster %s has become %s, with the nodes %v", before, after, node.Roster().Registry().Nodes)
 		}
 	})
 }

@@ -128,7 +128,7 @@ func TestAbandonedJoinCanBeCancelled(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.await("the removal", func() bool { return len(c.nodes[1].replication.Nodes()) == 1 })
+		c.await("the removal", func() bool { return len(c.nodes[1].replication.Roster().Nodes()) == 1 })
 		if got := values(t, c.nodes[1], "t"); !slices.Equal(got, []string{"0=first", "1=second"}) {
 			t.Errorf("the records are %v", got)
 		}
@@ -180,7 +180,7 @@ func TestActiveSecondNodeKeepsItsVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newSingle(t)
 		c.start(2)
-		c.await("the join", func() bool { return c.nodes[1].replication.Registry().Find(2).State == members.Active })
+		c.await("the join", func() bool { return c.nodes[1].replication.Roster().Registry().Find(2).State == members.Active })
 		c.stopNode(2)
 		time.Sleep(20 * time.Second)
 		wantErrorText(t, c.nodes[1].Ready(), "node 2 is needed")
@@ -260,8 +260,8 @@ func TestGrownClusterMoves(t *testing.T) {
 		c.start(1)
 		c.grow()
 		for i, address := range in.addresses {
-			if s := c.nodes[int32(i+1)]; s.replication.Registry().Find(int32(i+1)).Address != address || len(s.failed) > 0 {
-				t.Errorf("node %d has %d failures and the nodes %v", i+1, len(s.failed), s.replication.Registry().Nodes)
+			if s := c.nodes[int32(i+1)]; s.replication.Roster().Registry().Find(int32(i+1)).Address != address || len(s.failed) > 0 {
+				t.Errorf("node %d has %d failures and the nodes %v", i+1, len(s.failed), s.replication.Roster().Registry().Nodes)
 			}
 		}
 		produce(t, c.leading(), "t", "second")
@@ -381,8 +381,8 @@ func TestNodeThatIsMoreOpenThanItsPeers(t *testing.T) {
 		c.stopNode(3)
 		c.disks[3] = vfs.NewMem()
 		wantExit(t, c.config(3), in.want)
-		if node := c.nodes[1].replication; len(node.Nodes()) != 3 || len(node.Group(record.Metadata).Members()) != 3 {
-			t.Errorf("the nodes are %v, the members %v", node.Nodes(), node.Group(record.Metadata).Members())
+		if node := c.nodes[1].replication; len(node.Roster().Nodes()) != 3 || len(node.Group(record.Metadata).Members()) != 3 {
+			t.Errorf("the nodes are %v, the members %v", node.Roster().Nodes(), node.Group(record.Metadata).Members())
 		}
 	})
 }

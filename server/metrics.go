@@ -65,8 +65,8 @@ func (s *Server) observeNodes() {
 	)
 	s.registry.Observe(func(tell metrics.Emit) {
 		count := 0
-		for _, node := range s.replication.Nodes() {
-			if s.replication.Registry().State(node) != members.Active {
+		for _, node := range s.replication.Roster().Nodes() {
+			if s.replication.Roster().Registry().State(node) != members.Active {
 				count++
 			}
 		}

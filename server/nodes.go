@@ -12,10 +12,10 @@ func (s *Server) Cluster() (id string, formed bool) { return s.replication.Clust
 
 // Nodes returns the numbers of the cluster's nodes, and of those that have finished joining. Both
 // include this node, and must not be modified.
-func (s *Server) Nodes() (all, voters []int32) { return s.replication.Nodes(), s.replication.Voters() }
+func (s *Server) Nodes() (all, voters []int32) { return s.replication.Roster().Nodes(), s.replication.Roster().Voters() }
 
 // NodeAddress returns the address at which the other nodes reach a node, or "" for an unknown one.
-func (s *Server) NodeAddress(node int32) string { return s.replication.Addresses()[node] }
+func (s *Server) NodeAddress(node int32) string { return s.replication.Roster().Addresses()[node] }
 
 // Remove begins to remove a node for good, unless the others could not carry on without it.
 func (s *Server) Remove(ctx context.Context, node int32) error { return s.membership.Remove(ctx, node) }

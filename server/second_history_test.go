@@ -145,7 +145,7 @@ func TestRestoredFounderGivesWayOnlyToSeveralNodes(t *testing.T) {
 		c.stop()
 		c.disks[1] = vfs.NewMem()
 		c.start(1)
-		c.nodes[1].replication.NoteRestore()
+		c.nodes[1].replication.Discovery().NoteRestore()
 		c.start(2)
 		if err := awaitFailure(c.nodes[1]); err != nil {
 			t.Fatal(err)
@@ -186,7 +186,7 @@ func TestCopyDoesNotDisplaceItsNode(t *testing.T) {
 			wantNoStart(t, config, "is running already")
 		}
 		for node, s := range c.nodes {
-			if address := s.replication.Addresses()[1]; address != "n1:1" || len(s.failed) > 0 {
+			if address := s.replication.Roster().Addresses()[1]; address != "n1:1" || len(s.failed) > 0 {
 				t.Errorf("node %d has %d failures, and looks for node 1 at %s", node, len(s.failed), address)
 			}
 		}

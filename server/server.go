@@ -325,7 +325,8 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	})
 	s.addCloser("membership", s.membership.Close)
 	s.admin = admin.New(admin.Config{
-		Broker: s.broker, Transport: s.replication, Setup: s.replication, Metrics: s.registry, Version: s.config.Version,
+		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
+		Setup: s.replication.Discovery(), Heartbeat: s.replication.HeartbeatTimeout(),
 		Unrepaired: func() int { return s.log.Stats().Unrepaired }, Nodes: s.membership.Status,
 		Backup: func() (time.Duration, string, string) {
 			stats := s.backupStats()

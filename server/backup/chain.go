@@ -255,7 +255,7 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 		Time: at, Cluster: c.head.Cluster, Lineage: c.head.Lineage, FirstShards: c.source.Replication.FirstShards(),
 		Bytes: c.bytes, LogBytes: c.source.Bytes(), ErasureObjects: c.erasureObjects,
 		SliceBytes: c.slices.bytes, OwnSlices: c.slices.bytes > 0 && !c.head.Continuous,
-		Addresses: c.source.Replication.Addresses(), OpenWithoutACL: c.source.OpenWithoutACL,
+		Addresses: c.source.Replication.Roster().Addresses(), OpenWithoutACL: c.source.OpenWithoutACL,
 	}
 	clear(c.slices.stored)
 	for _, progress := range c.shards {

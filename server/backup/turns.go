@@ -87,7 +87,7 @@ func (s *status) isGivingWay() bool { return time.Since(s.gaveWay) < 2*pollInter
 // leader.racks says where those are.
 func (a *Archiver) giveWayIfSlow(ctx context.Context, peers []peerStatus) {
 	isSlow := func(peers []peerStatus) bool {
-		if node := a.config.Source.Replication; len(node.PreferredLeaders()) < len(node.Nodes()) {
+		if node := a.config.Source.Replication; len(node.PreferredLeaders()) < len(node.Roster().Nodes()) {
 			return node.IsUnpreferred(a.config.Node) && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able && !node.IsUnpreferred(p.node) })
 		}
 		return len(peers) > 1 && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able }) &&

@@ -101,7 +101,7 @@ func (t *Tier) settle(ctx context.Context, mayBeCopy bool) (err error) {
 	}
 	copied := false
 	if mayBeCopy && t.moved.Load() {
-		copied, err = isCopy(t.config.Replication.Voters(), t.exchangeStates(ctx, false))
+		copied, err = isCopy(t.config.Replication.Roster().Voters(), t.exchangeStates(ctx, false))
 	}
 	for shard := 1; copied && err == nil && shard <= t.config.Replication.Shards(); shard++ {
 		err = t.config.Store.Put(ctx, marksDir(record.Shard(shard))+"copied-data-directory", t.markContent())

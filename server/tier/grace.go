@@ -78,7 +78,7 @@ func (t *Tier) endGrace(ctx context.Context, shard record.Shard, partition recor
 	var request rpc.Writer
 	request.Int(int64(shard))
 	request.Int(int64(partition))
-	nodes := t.config.Replication.Nodes()
+	nodes := t.config.Replication.Roster().Nodes()
 	_ = t.ask(ctx, nodes, len(nodes), kinds.CallTierEndGrace, request, t.handleEndGrace) // The erasure asks again.
 }
 

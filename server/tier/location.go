@@ -90,7 +90,7 @@ func (t *Tier) confirmShared(ctx context.Context, key string, at int64) error {
 	var request rpc.Writer
 	request.Bytes([]byte(key))
 	request.Int(at)
-	nodes := t.config.Replication.Voters()
+	nodes := t.config.Replication.Roster().Voters()
 	if err := t.ask(ctx, nodes, len(nodes)/2+1, kinds.CallTierProbe, request, t.handleProbe); err != nil {
 		return fmt.Errorf("most nodes cannot read what this node has uploaded; --tier must name the same bucket or shared directory on all: %w", err)
 	}

@@ -85,7 +85,7 @@ func (t *Tier) checkNoNodeHas(ctx context.Context, key string) error {
 	var request rpc.Writer
 	request.Bytes([]byte(key))
 	request.Int(0)
-	if t.ask(ctx, t.config.Replication.Nodes(), 1, kinds.CallTierProbe, request, t.handleProbe) == nil {
+	if t.ask(ctx, t.config.Replication.Roster().Nodes(), 1, kinds.CallTierProbe, request, t.handleProbe) == nil {
 		return Reject("another node finds %s, which node %d lacks; give all nodes the same --tier, and mount its directory", key, t.config.Node)
 	}
 	return ctx.Err()

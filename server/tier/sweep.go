@@ -178,11 +178,11 @@ func (l *leader) outdateSnapshots(ctx context.Context, partition record.Partitio
 	var request rpc.Writer
 	request.Int(int64(l.shard.ID()))
 	request.Int(int64(entry))
-	nodes := l.config.Replication.Nodes()
+	nodes := l.config.Replication.Roster().Nodes()
 	if err := l.ask(ctx, nodes, len(nodes), kinds.CallTierSnapshot, request, l.handleSnapshot); err != nil {
 		return fmt.Errorf("old slices of events stay until all nodes have caught up: %w", err)
 	}
-	if !slices.Equal(nodes, l.config.Replication.Nodes()) { // The new node may have copied an older snapshot.
+	if !slices.Equal(nodes, l.config.Replication.Roster().Nodes()) { // The new node may have copied an older snapshot.
 		return apierr.ErrNotLeader
 	}
 	return nil

@@ -210,7 +210,7 @@ func (w *watcher) replace(ctx context.Context, unclaimed error) error {
 	}
 	w.vacant.Store(true)
 	states := w.exchangeStates(ctx, false)
-	if slices.ContainsFunc(w.config.Replication.Voters(), func(node int32) bool { return !states[node].vacant }) {
+	if slices.ContainsFunc(w.config.Replication.Roster().Voters(), func(node int32) bool { return !states[node].vacant }) {
 		return errVacant
 	}
 	w.config.Logger.Info("the cluster has no slices, so this empty location becomes its tier")

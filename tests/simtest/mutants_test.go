@@ -455,32 +455,32 @@ var mutants = []mutant{
 	},
 	{
 		name: "careless nodes: the disk of a joiner counts", file: "server/internal/disk/diskspace/diskspace.go",
-		from:   "if !m.config.Replication.DependsOn(peer) {",
+		from:   "if !m.config.Replication.Membership().DependsOn(peer) {",
 		to:     "if false {",
 		faults: withCarelessNodes, seeds: 10,
 	},
 	{
 		name: "careless nodes: a wiped node ignores its old cluster", file: "replication/rivals.go",
-		from:   "case len(rivals) == 0 || !n.isSoleVoter():",
+		from:   "case len(rivals) == 0 || !w.isSoleVoter():",
 		to:     "case true:",
 		faults: withCarelessNodes, seeds: 10,
 	},
 	{
 		name: "careless nodes: a restored node does not wait for its peers", file: "replication/rivals.go",
-		from:   "if joined+1 > len(n.Nodes())/2 {",
+		from:   "if joined+1 > len(d.roster.Nodes())/2 {",
 		to:     "if joined >= 0 {",
 		faults: withCarelessNodes, seeds: 10,
 	},
 	{
 		name: "careless nodes: a copy runs beside its node", file: "replication/node.go",
-		from:   "greets := n.Listens() &&",
+		from:   "greets := n.roster.Listens() &&",
 		to:     "greets := false &&",
 		faults: withCarelessNodes, seeds: 10,
 	},
 	{
 		name: "nodes: a removed node keeps its votes", file: "replication/removal.go",
-		from:   "\t\tif n.hasQuorum(",
-		to:     "\t\tif false && n.hasQuorum(",
+		from:   "\t\tif m.hasQuorum(",
+		to:     "\t\tif false && m.hasQuorum(",
 		faults: "node-changes,kill", seeds: 4,
 	},
 	{
@@ -491,8 +491,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "nodes: no shards are added", file: "server/internal/cluster/membership/progress.go",
-		from:   "if settled && node.HasGrown()",
-		to:     "if settled && false && node.HasGrown()",
+		from:   "if settled && node.Roster().HasGrown()",
+		to:     "if settled && false && node.Roster().HasGrown()",
 		faults: "node-changes,kill", seeds: 4,
 	},
 	{

@@ -22,8 +22,8 @@ var takeOverMutants = []mutant{
 	},
 	{
 		name: "take-over: a fenced node does not keep its mark", file: "replication/fence.go",
-		from:   "config.FS.PathJoin(config.Dir, fenceName), b))",
-		to:     `config.FS.PathJoin(config.Dir, "other"), b))`,
+		from:   "f.fs.PathJoin(f.dir, fenceName), b))",
+		to:     `f.fs.PathJoin(f.dir, "other"), b))`,
 		faults: withTakeOver, seeds: 2,
 	},
 	{

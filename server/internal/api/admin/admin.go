@@ -29,6 +29,7 @@ type Config struct {
 	Broker     *broker.Broker
 	Transport  rpc.Transport
 	Setup      Setup
+	Heartbeat  time.Duration // the heartbeat timeout that the node runs with
 	Metrics    *metrics.Registry
 	Version    string
 	Unrepaired func() int // the number of damaged places in the log that are not repaired yet

@@ -26,7 +26,7 @@ type distances struct {
 
 func (a *Admin) ownDistances() distances {
 	status := a.broker.Status()
-	d := distances{heartbeat: a.config.Setup.HeartbeatTimeout(), roundTrips: map[int32]time.Duration{}}
+	d := distances{heartbeat: a.config.Heartbeat, roundTrips: map[int32]time.Duration{}}
 	d.delays, d.led = status.Delays()
 	for _, peer := range status.Peers {
 		if peer.Connected {

@@ -4,13 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 )
 
-// Setup knows how the nodes were started. A replication.Node implements it.
+// Setup knows how the nodes were started. A replication.Discovery implements it.
 type Setup interface {
 	Advice() (problem, nextStep string)
-	HeartbeatTimeout() time.Duration
 	IsOutsider(node int32) bool
 	Safeguards(ctx context.Context, node int32) (settings []string, known bool)
 }

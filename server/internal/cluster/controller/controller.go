@@ -101,7 +101,7 @@ func (c *Controller) Close() {
 
 // newMachine returns a machine without metadata.
 func (c *Controller) newMachine() *meta.StateMachine {
-	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Replication.Nodes()), BrokerConfigs: c.config.BrokerConfigs, HasTier: c.config.HasTier})
+	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Replication.Roster().Nodes()), BrokerConfigs: c.config.BrokerConfigs, HasTier: c.config.HasTier})
 }
 
 // publish makes the state visible to readers and wakes those who wait for a change.
@@ -110,7 +110,7 @@ func (c *Controller) publish() {
 	c.published.Store(c.state.View())
 	c.notifyWatchers()
 	c.mu.Unlock()
-	c.config.Replication.OfferRegistry(c.View().Registry())
+	c.config.Replication.Roster().Offer(c.View().Registry())
 	c.config.Replication.PreferLeaders(c.View().NodesInLeaderRacks())
 }
 

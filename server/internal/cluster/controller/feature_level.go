@@ -22,7 +22,7 @@ const (
 
 // AgreedLevel returns the level that data shards may be raised to. A node that is alone has nobody to agree with.
 func (c *Controller) AgreedLevel() uint32 {
-	if len(c.config.Replication.Nodes()) == 1 {
+	if len(c.config.Replication.Roster().Nodes()) == 1 {
 		return max(c.View().Level(), c.config.Level)
 	}
 	return c.View().Level()
@@ -80,7 +80,7 @@ func (c *Controller) commonLevel() (level uint32, outdated []int32) {
 		node  int32
 		level uint32
 	}
-	nodes := c.config.Replication.Nodes()
+	nodes := c.config.Replication.Roster().Nodes()
 	responses := make(chan answer, len(nodes))
 	for _, node := range nodes {
 		if node == c.config.Node {

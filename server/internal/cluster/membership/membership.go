@@ -50,7 +50,7 @@ type Service struct {
 // New returns a service that admits nodes. It must be called before replication starts.
 func New(config Config) *Service {
 	s := &Service{config: config}
-	config.Replication.HandleJoin(s.admit)
+	config.Replication.Discovery().HandleJoin(s.admit)
 	ctx, stop := context.WithCancel(context.Background())
 	if s.stop = stop; config.Address != "" {
 		s.running.Go(func() { s.run(ctx) }) // ends at Close
@@ -94,9 +94,9 @@ func (s *Service) change(ctx context.Context, edit func(*meta.View, *members.Reg
 func (s *Service) draft(view *meta.View) *members.Registry {
 	next := view.Registry().Next()
 	group := s.config.Replication.Group(record.Metadata)
-	for node, address := range s.config.Replication.Addresses() {
+	for node, address := range s.config.Replication.Roster().Addresses() {
 		switch known := next.Find(node); {
-		case known.State == "" && s.config.Replication.IsConfigured(node):
+		case known.State == "" && s.config.Replication.Roster().IsConfigured(node):
 			state := members.Active
 			if !group.HasVote(node) && group.HasVote(group.Leader().Node) { // Without the leader, this node knows no voters.
 				state = members.Joining
@@ -119,7 +119,7 @@ func isMember(members []replication.Member, node int32) bool {
 
 func (s *Service) admit(ctx context.Context, a members.Applicant) (*members.Registry, error) {
 	// A member that restarts needs the addresses most when the metadata has no leader without it.
-	if known := s.config.Replication.Registry(); known.Find(a.Node).Address == a.Address && known.State(a.Node).Votes() {
+	if known := s.config.Replication.Roster().Registry(); known.Find(a.Node).Address == a.Address && known.State(a.Node).Votes() {
 		return known, nil
 	}
 	return s.change(ctx, func(view *meta.View, next *members.Registry) error {
@@ -140,7 +140,7 @@ func (s *Service) Remove(ctx context.Context, node int32) error {
 		}
 		voted := next.State(node).Votes()
 		next.SetState(node, members.Leaving)
-		err := s.config.Replication.CheckRemoval(func(n int32) bool { return next.State(n).IsGoing() })
+		err := s.config.Replication.Membership().CheckRemoval(func(n int32) bool { return next.State(n).IsGoing() })
 		if errors.Is(err, replication.ErrNotReady) {
 			err = fmt.Errorf("%w: %w", err, apierr.ErrLeaderNotAvailable)
 		}
@@ -194,7 +194,7 @@ func (s *Service) changeNode(ctx context.Context, node int32, edit func(*meta.Vi
 	_, err := s.change(ctx, func(view *meta.View, next *members.Registry) error {
 		// A node that was dropped from the configuration still has its votes.
 		if next.Find(node).State == "" && !isMember(s.config.Replication.Group(record.Metadata).Members(), node) {
-			return fmt.Errorf("node %d: %w; the nodes are %v", node, ErrUnknownNode, s.config.Replication.Nodes())
+			return fmt.Errorf("node %d: %w; the nodes are %v", node, ErrUnknownNode, s.config.Replication.Roster().Nodes())
 		}
 		return edit(view, next)
 	})

@@ -53,7 +53,7 @@ func (s *Service) hasProgress(view *meta.View) bool {
 		self := current.Find(s.config.Node)
 		return self.State.Votes() && self.Address != s.config.Address
 	}
-	if len(current.Nodes) == 0 && !s.config.Replication.HasGrown() {
+	if len(current.Nodes) == 0 && !s.config.Replication.Roster().HasGrown() {
 		return false
 	}
 	next := s.draft(view)
@@ -94,7 +94,7 @@ func (s *Service) recordProgress(next *members.Registry) {
 			settled = false
 		}
 	}
-	if settled && node.HasGrown() && node.Shards() < min(next.Voters(), s.config.MaxShards) {
+	if settled && node.Roster().HasGrown() && node.Shards() < min(next.Voters(), s.config.MaxShards) {
 		next.Shards = append(next.Shards, members.Shard{Number: node.Shards() + 1, Founders: s.founders(shards[record.Metadata])})
 	}
 }
@@ -125,8 +125,8 @@ type NodeStatus struct {
 func (s *Service) Status() []NodeStatus {
 	node := s.config.Replication
 	var all []NodeStatus
-	for _, number := range node.Nodes() {
-		status := NodeStatus{Node: members.Node{Node: number, Address: node.Addresses()[number], State: node.Registry().State(number)}}
+	for _, number := range node.Roster().Nodes() {
+		status := NodeStatus{Node: members.Node{Node: number, Address: node.Roster().Addresses()[number], State: node.Roster().Registry().State(number)}}
 		for shard := range record.Shard(node.Shards() + 1) {
 			g := node.Group(shard)
 			if g.HasVote(number) {

@@ -100,7 +100,7 @@ func (m *Monitor) Reserve(now time.Time, bytes int) error {
 	if err := m.config.Log.CheckSpace(); err != nil {
 		return err
 	}
-	if len(m.config.Replication.Nodes()) == 1 {
+	if len(m.config.Replication.Roster().Nodes()) == 1 {
 		return nil
 	}
 	size := int64(max(1, bytes))
@@ -163,7 +163,7 @@ func (m *Monitor) refreshAll() {
 	counted := []int32{m.config.Node}
 	var calls sync.WaitGroup
 	for _, peer := range m.config.Replication.Peers() {
-		if !m.config.Replication.DependsOn(peer) {
+		if !m.config.Replication.Membership().DependsOn(peer) {
 			continue
 		}
 		if counted = append(counted, peer.Node); peer.Connected {

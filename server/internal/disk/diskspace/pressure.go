@@ -18,7 +18,7 @@ func (m *Monitor) Pressure(ctx context.Context) log.Pressure {
 	levels := make([]log.Pressure, len(peers))
 	var calls sync.WaitGroup
 	for i, peer := range peers {
-		if !peer.Connected || !m.config.Replication.DependsOn(peer) {
+		if !peer.Connected || !m.config.Replication.Membership().DependsOn(peer) {
 			continue
 		}
 		calls.Go(func() { // ends with ctx

@@ -77,9 +77,9 @@ func (l *leader) finish(ctx context.Context, generation uint64, erasures []layou
 	if len(erasures) == 0 {
 		return nil
 	}
-	nodes := l.Replication.Nodes()
+	nodes := l.Replication.Roster().Nodes()
 	purged := purgedEverywhere(l.poll(ctx, nodes), l.poll(ctx, nodes))
-	if !slices.Equal(nodes, l.Replication.Nodes()) { // A node that has just joined may have copied the old batches.
+	if !slices.Equal(nodes, l.Replication.Roster().Nodes()) { // A node that has just joined may have copied the old batches.
 		return nil
 	}
 	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted > purged })

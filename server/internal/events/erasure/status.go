@@ -56,7 +56,7 @@ func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e.Redacted == 0 {
-		return slices.Clone(l.Replication.Nodes()), cmp.Or(l.problem, "rewriting the events without their data")
+		return slices.Clone(l.Replication.Roster().Nodes()), cmp.Or(l.problem, "rewriting the events without their data")
 	}
 	var problems []string
 	for i, r := range l.reports {
@@ -68,7 +68,7 @@ func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 		}
 	}
 	if nodes == nil { // There are no reports yet, or they have to be confirmed.
-		nodes = slices.Clone(l.Replication.Nodes())
+		nodes = slices.Clone(l.Replication.Roster().Nodes())
 	}
 	return nodes, cmp.Or(strings.Join(problems, "; "), l.problem, l.letterWait, "removing the old copies from the log")
 }

@@ -100,7 +100,7 @@ func New(config Config) (*Broker, error) {
 	b.partitions.table = map[record.Partition]*partitionState{}
 	b.shards.Store(new([]*shard))
 	b.clock = clock.New(clock.Config{
-		Node: config.Node, Nodes: config.Replication.Voters, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
+		Node: config.Node, Nodes: config.Replication.Roster().Voters, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
 		AllAnswer: func() bool { return b.View().Level() > 0 },
 	})
 	b.cleaner = b.newCleaner()
@@ -131,7 +131,7 @@ func New(config Config) (*Broker, error) {
 	rpc.Handle(config.Replication, kinds.CallErasureStatus, b.handleErasureStatus)
 	rpc.Handle(config.Replication, kinds.CallEraseRecords, b.handleEraseRecords)
 	erasure.HandleReports(config.Replication, b.eraser)
-	if config.Replication.Listens() {
+	if config.Replication.Roster().Listens() {
 		b.config.Log.SetRepairSource(replicaSource{b})
 	}
 	return b, nil
@@ -144,9 +144,9 @@ func (b *Broker) Start() error {
 		return err
 	}
 	if len(b.View().Restores()) > 0 {
-		b.config.Replication.NoteRestore()
+		b.config.Replication.Discovery().NoteRestore()
 	}
-	if b.config.Replication.Listens() {
+	if b.config.Replication.Roster().Listens() {
 		b.clock.Start()
 	}
 	b.controller.Start()

@@ -153,7 +153,7 @@ func (b *Broker) handleReadLease(_ context.Context, request *rpc.Reader, respons
 		return apierr.ErrInvalidRequest
 	}
 	// The lease ends here and no earlier, so that the leader does not send the consumers right back.
-	state := b.config.Replication.Registry().State(b.Node())
+	state := b.config.Replication.Roster().Registry().State(b.Node())
 	mayStop := b.stopping.Load() || state == members.Draining || state.IsGoing()
 	if s != nil && mayStop {
 		s.endLease()
@@ -204,7 +204,7 @@ func (s *shard) endLease() {
 // It returns at once if there are no such consumers, or no nodes that could serve them.
 func (b *Broker) ReleaseConsumers() {
 	b.stopping.Store(true)
-	if time.Since(time.Unix(b.rackFetchedAt.Load(), 0)) > time.Minute || len(b.config.Replication.Nodes()) == 1 || b.CheckQuorum() != nil {
+	if time.Since(time.Unix(b.rackFetchedAt.Load(), 0)) > time.Minute || len(b.config.Replication.Roster().Nodes()) == 1 || b.CheckQuorum() != nil {
 		return
 	}
 	b.config.Replication.HandOverLeadership()

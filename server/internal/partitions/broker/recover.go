@@ -48,7 +48,7 @@ func Recover(b *Broker, options RecoverOptions) (*replication.Recovery, *recover
 		if options.TakeOver {
 			supersedes = slices.Concat(options.Supersedes, b.formerClusters(found.Cluster))
 		}
-		nodes, err := b.config.Replication.ResetRegistry(b.View().Registry(), !found.Cluster, supersedes)
+		nodes, err := b.config.Replication.Roster().Reset(b.View().Registry(), !found.Cluster, supersedes)
 		if err != nil {
 			return err
 		}

@@ -23,7 +23,7 @@ func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, resto
 		if err != nil {
 			return err
 		}
-		nodes, err := node.ResetRegistry(restored.View().Registry(), false, supersedes)
+		nodes, err := node.Roster().Reset(restored.View().Registry(), false, supersedes)
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ func Assignment(node *replication.Node, id record.Shard) []int32 {
 	leaders := node.PreferredLeaders()
 	first := (max(int(id), 1) - 1) % len(leaders)
 	assigned := slices.Concat(leaders[first:], leaders[:first])
-	for _, other := range node.Nodes() {
+	for _, other := range node.Roster().Nodes() {
 		if !slices.Contains(leaders, other) {
 			assigned = append(assigned, other)
 		}

@@ -240,7 +240,7 @@ func (t *Tracker) handleInSync(context.Context, int32, []byte) ([]byte, error) {
 func (t *Tracker) merge(reported [][]int32) *State {
 	connected := t.connected()
 	led := t.inSyncOfLedShards(maxInSyncLag)
-	s := &State{tracker: t, nodes: t.config.Replication.Nodes(), assigned: make([][]int32, len(led)), inSync: make([][]int32, len(led)), offline: make([][]int32, len(led))}
+	s := &State{tracker: t, nodes: t.config.Replication.Roster().Nodes(), assigned: make([][]int32, len(led)), inSync: make([][]int32, len(led)), offline: make([][]int32, len(led))}
 	for id := range led {
 		s.assigned[id] = Assignment(t.config.Replication, record.Shard(id))
 		s.inSync[id] = led[id]
