@@ -12,7 +12,7 @@
 //
 //   - Durability: when Proposal.Wait returns nil, the entry is synced on a majority of the voters and applied on
 //     this node. Terms and votes are synced before other nodes learn of them. Entries are queued and sent before
-//     they are synced; log_store.go explains the gates that make this safe.
+//     they are synced; commit_gates.go explains the gates that make this safe.
 //   - Order: the entries of a shard are applied in the order of their indexes, and once, according to
 //     StateMachine.Applied. StateMachine.BecomeLeader is called when all entries of previous terms are applied.
 //   - Outcomes: ErrNotLeader means that an entry was not and will not be applied. After all other errors of Raft,

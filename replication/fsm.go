@@ -54,7 +54,7 @@ type fsm struct {
 // Apply implements raft.FSM.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// ApplyBatch implements raft.BatchingFSM. It is commit gate 2 (see log_store.go): Raft may commit entries
+// ApplyBatch implements raft.BatchingFSM. It is commit gate 2 (see commit_gates.go): Raft may commit entries
 // that are not durable on this node yet, but they must not appear in responses, state or snapshots before
 // they are.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {

@@ -23,7 +23,7 @@ const (
 	snapshotRetryInterval = 5 * time.Second
 )
 
-// disabledGates lets tests disable the commit gates (see log_store.go) one by one, to verify that the tests
+// disabledGates lets tests disable the commit gates (see commit_gates.go) one by one, to verify that the tests
 // detect it. It cannot be set from outside the package.
 type disabledGates struct {
 	appendReply     bool // gate 1

@@ -27,7 +27,7 @@ func (c Console) validate() error {
 }
 
 // mount returns the function that adds the console to the HTTP server, or nil.
-func (c Console) mount() func(*httpserver.Server, *metrics.Gateway) {
+func (c Console) mount() func(*httpserver.Server, *metrics.HTTP) {
 	if c == ConsoleOff {
 		return nil
 	}

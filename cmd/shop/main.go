@@ -1,7 +1,7 @@
 // Command shop runs the order services and is their command line: it places orders, shows their status, and rebuilds a
 // service's state from the log.
 //
-// It has one file per command; the services are in package services. Every flag is also a key of the YAML file that
+// It has one file per command; the services are in services/shop. Every flag is also a key of the YAML file that
 // --config names and an environment variable (--data: SHOP_DATA).
 //
 // An error is one line on standard error with the cause and the next step. The exit

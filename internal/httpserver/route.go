@@ -31,7 +31,7 @@ type Route struct {
 	// Hint, in place of a handler, says where to find what a client may look for at this path.
 	Hint string
 	// Metrics is for the use of Config.Observe.
-	Metrics *metrics.GatewayRoute
+	Metrics *metrics.HTTPRoute
 
 	segments []segment
 }

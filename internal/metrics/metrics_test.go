@@ -73,7 +73,7 @@ func TestNilCountsNothing(t *testing.T) {
 	k := NewKafka(r)
 	k.Request("produce").Latency.Observe(time.Second)
 	k.Topic("t").ProducedBytes.Add(1)
-	NewGateway(r).Route("live").RecordResponse(200)
+	NewHTTP(r).Route("live").RecordResponse(200)
 }
 
 func TestMisusePanics(t *testing.T) {
@@ -125,7 +125,7 @@ func TestKafkaTopics(t *testing.T) {
 func TestLint(t *testing.T) {
 	r := NewRegistry()
 	NewKafka(r).Request("produce").Errors.Add(1)
-	NewGateway(r).Route("live").RecordResponse(200)
+	NewHTTP(r).Route("live").RecordResponse(200)
 	problems, err := promlint.New(strings.NewReader(text(t, r))).Lint()
 	if err != nil {
 		t.Fatal(err)

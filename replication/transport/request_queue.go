@@ -86,7 +86,7 @@ func (q *requestQueue) run() {
 	}
 }
 
-// awaitDurable is commit gate 1 (see log_store.go in package replication): a successful append is confirmed
+// awaitDurable is commit gate 1 (see commit_gates.go in package replication): a successful append is confirmed
 // when its last entry is durable on this node. Meanwhile, further requests are read and queued, so that one
 // sync covers several of them.
 func (q *requestQueue) awaitDurable(r *queuedRequest, response raft.RPCResponse) raft.RPCResponse {

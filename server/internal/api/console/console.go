@@ -49,7 +49,7 @@ type Console struct {
 func New(readOnly bool) *Console { return &Console{readOnly: readOnly} }
 
 // Mount adds the console to a server that has the routes of the API.
-func (c *Console) Mount(server *httpserver.Server, registered *metrics.Gateway) {
+func (c *Console) Mount(server *httpserver.Server, registered *metrics.HTTP) {
 	own := registered.Route("console")
 	serve := func(method, path string, handler httpserver.Handler) {
 		server.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: own})

@@ -52,7 +52,7 @@ type Config struct {
 	Registry *registry.Registry
 	// Extend, if not nil, is called with the HTTP server once it has the routes of the API. Its own
 	// routes get their metrics from the second argument.
-	Extend func(*httpserver.Server, *metrics.Gateway)
+	Extend func(*httpserver.Server, *metrics.HTTP)
 
 	// MaxBodyBytes bounds the body of a request. Default 4 MiB.
 	MaxBodyBytes int

@@ -8,7 +8,7 @@ import (
 // parts are what several handlers share. Only this file sees them together; a handler gets those that it uses.
 type parts struct {
 	store         *streamStore
-	counted       *metrics.Gateway
+	counted       *metrics.HTTP
 	logins        *logins
 	guard         *guard
 	audit         *auditor
@@ -20,7 +20,7 @@ type parts struct {
 }
 
 func newParts(config *Config, api brokerAPI) *parts {
-	p := &parts{store: &api.streamStore, ready: api.ready, counted: metrics.NewGateway(config.Metrics)}
+	p := &parts{store: &api.streamStore, ready: api.ready, counted: metrics.NewHTTP(config.Metrics)}
 	p.logins = &logins{control: config.Access, logger: config.Logger}
 	p.guard = &guard{control: config.Access, logins: p.logins, awaitMetadata: api.awaitMetadata, timeout: config.RequestTimeout}
 	p.audit = &auditor{control: config.Access, logger: config.Logger}

@@ -38,11 +38,11 @@ type throttler struct {
 	meters       *access.Meters
 	guard        *guard
 	maxBodyBytes int
-	counted      *metrics.Gateway
+	counted      *metrics.HTTP
 	throttled    *metrics.Counter
 }
 
-func newThrottler(config *Config, g *guard, counted *metrics.Gateway) *throttler {
+func newThrottler(config *Config, g *guard, counted *metrics.HTTP) *throttler {
 	return &throttler{
 		quotas: config.Quotas, meters: config.Meters, guard: g, maxBodyBytes: config.MaxBodyBytes, counted: counted,
 		throttled: config.Metrics.Counter("stela_http_throttled_requests_total", "HTTP requests rejected because their client had exceeded a quota."),

@@ -14,7 +14,7 @@ import (
 // A router adds the routes of the handlers to the server, behind the checks that all routes share.
 type router struct {
 	http    *httpserver.Server
-	counted *metrics.Gateway
+	counted *metrics.HTTP
 	broker  *broker.Broker
 	guard   *guard
 	history *histories

@@ -159,7 +159,7 @@ func (m *shardStateMachine) forgetSlices(p *partitionState, before record.Offset
 	})
 }
 
-// sliceCommands implements restore.Shard.Commands. A running node waits for the tier, but one that is
+// sliceCommands implements snapshots.Shard.Commands. A running node waits for the tier, but one that is
 // starting gives up, because nobody can ask it what it is waiting for.
 func (s *shard) sliceCommands(slice *layout.Slice) (record.Footer, error) {
 	ctx := context.Background()

@@ -16,7 +16,7 @@ var (
 	_ replication.Advancer     = (*shardStateMachine)(nil)
 )
 
-// restorable returns the shard's part of the index, for package restore.
+// restorable returns the shard's part of the index, for package snapshots.
 func (m *shardStateMachine) restorable() snapshots.Shard {
 	return snapshots.Shard{ID: m.shard.id, Index: m.shard.broker.config.Index, AcceptLoss: m.shard.broker.acceptsLoss, Commands: m.shard.sliceCommands}
 }
