@@ -26,7 +26,7 @@ func loadPair(certificateFile, keyFile string) (tls.Certificate, error) {
 func readPEM(name string) ([]byte, error) {
 	text, err := charset.ReadFile(name)
 	if errors.Is(err, charset.ErrNotUTF8) {
-		return nil, fmt.Errorf("%w, in PEM format", err)
+		return nil, fmt.Errorf("%w; it must be in PEM format", err)
 	}
 	return text, err
 }

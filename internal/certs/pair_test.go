@@ -38,7 +38,7 @@ func TestFileThatIsNotText(t *testing.T) {
 	if err := os.WriteFile(name, []byte("\x30\x82\x01\x00"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := readCAs(name); err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "as UTF-8, in PEM format") {
+	if _, _, err := readCAs(name); err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), "as UTF-8 (see line 1); it must be in PEM format") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -26,9 +26,13 @@ var ErrNotUTF8 = errors.New("the text is not UTF-8; save it as UTF-8")
 // Decode returns text as UTF-8 without a byte-order mark.
 func Decode(b []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	// No text has a zero byte. What cannot be decoded reads as U+FFFD, so only valid UTF-8 may have that character.
-	if err != nil || bytes.ContainsRune(text, 0) || !utf8.Valid(b) && bytes.ContainsRune(text, utf8.RuneError) {
+	if err != nil {
 		return nil, ErrNotUTF8
+	}
+	// No text has a zero byte. U+FFFD stands for the bytes that cannot be decoded, unless all of them are valid UTF-8.
+	isValid := utf8.Valid(b)
+	if at := bytes.IndexFunc(text, func(r rune) bool { return r == 0 || r == utf8.RuneError && !isValid }); at >= 0 {
+		return nil, fmt.Errorf("%w (see line %d)", ErrNotUTF8, 1+bytes.Count(text[:at], []byte("\n")))
 	}
 	return text, nil
 }
@@ -50,7 +54,7 @@ func ReadFile(name string) ([]byte, error) {
 	return UnixLines(b), nil
 }
 
-// NewReader converts input that starts with a byte-order mark to UTF-8 without one. Other input
+// NewReader converts input that starts with a byte-order mark to UTF-8 without one, and rejects UTF-32. Other input
 // passes unchanged and unchecked, because it may be binary records.
 func NewReader(r io.Reader) io.Reader { return &reader{source: bufio.NewReader(r)} }
 

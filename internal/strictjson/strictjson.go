@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// Unmarshal is json.Unmarshal for text that passes CheckCharacters and CheckMembers.
+// Unmarshal is json.Unmarshal for text that passes CheckCharacters and CheckMembers. Misspelled members are left to CheckSpelling.
 func Unmarshal(text []byte, into any) error {
 	if err := cmp.Or(CheckCharacters(text), CheckMembers(text, into)); err != nil {
 		return err
