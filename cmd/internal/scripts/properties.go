@@ -2,6 +2,7 @@ package scripts
 
 import (
 	"encoding/json"
+	"errors"
 	"maps"
 	"regexp"
 	"strings"
@@ -112,6 +113,9 @@ func resolveEscape(escape string) string {
 
 // unescape resolves Java's escapes in a text. The dot keeps spaces at its start.
 func unescape(text string) (string, error) {
+	if backslashes := len(text) - len(strings.TrimRight(text, `\`)); backslashes%2 == 1 {
+		return "", errors.New("incomplete escape") // The parser would take it for a continued line, and drop it.
+	}
 	p := properties{}
 	_, err := p.parseJava("text=." + strings.NewReplacer("\n", `\n`, "\r", `\r`).Replace(text))
 	return strings.TrimPrefix(p["text"], "."), err

@@ -237,3 +237,12 @@ func TestPropertiesEncodings(t *testing.T) {
 		}
 	}
 }
+
+func TestUnescapeDropsNoBackslashSilently(t *testing.T) {
+	if got, err := unescape(`a\`); err == nil {
+		t.Errorf("a lone backslash at the end gives %q, want an error", got)
+	}
+	if got, err := unescape(`a\\`); err != nil || got != `a\` {
+		t.Errorf("an escaped backslash at the end gives %q, %v", got, err)
+	}
+}
