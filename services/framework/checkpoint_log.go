@@ -8,7 +8,6 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/retry"
-	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/oncall"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -141,13 +140,13 @@ func (l *sharedLog) publish(ctx context.Context, entries []checkpoints.Entry) er
 
 // awaitPublished repeats publish until it succeeds or ctx ends.
 func (l *sharedLog) awaitPublished(ctx context.Context, entries []checkpoints.Entry) error {
-	for err := l.publish(ctx, entries); err != nil; err = l.publish(ctx, entries) {
-		if sleep.For(ctx, publishPeriod) != nil {
-			return context.Cause(ctx)
+	return retry.Forever(ctx, publishPeriod, func() (bool, error) {
+		err := l.publish(ctx, entries)
+		if err != nil && ctx.Err() == nil {
+			l.logger.Warn("checkpoints cannot be written yet", "service", l.definition.Name, "error", err)
 		}
-		l.logger.Warn("checkpoints cannot be written yet", "service", l.definition.Name, "error", err)
-	}
-	return nil
+		return false, err
+	})
 }
 
 // lossHint says how to make a service repeat the decisions that the log has lost.
