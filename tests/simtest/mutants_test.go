@@ -51,7 +51,7 @@ var mutants = []mutant{
 		test: "./services/framework TestRandomReleasesBillExactly",
 	},
 	{
-		name: "services: billing: a command overtakes a due timer", file: "services/framework/stream_queue.go",
+		name: "services: billing: a command overtakes a due timer", file: "services/framework/stream_writer.go",
 		from: "timers.Turn{At: w.now(), Deadline:",
 		to:   "timers.Turn{Deadline:",
 		test: "./services/framework TestRandomReleasesBillExactly",

@@ -88,7 +88,7 @@ func awaitStableLeaders(ctx context.Context, endpoint *transport.Endpoint, heart
 func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint) (hasLeaders bool, silent []int32) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	var mu sync.Mutex // guards led and silent
+	var mu sync.Mutex // guards hasLeaders and silent
 	var calls sync.WaitGroup
 	for _, peer := range endpoint.Peers() {
 		calls.Go(func() {
