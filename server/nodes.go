@@ -20,18 +20,16 @@ func (s *Server) NodeAddress(node int32) string { return s.replication.Roster().
 // Remove begins to remove a node for good, unless the others could not carry on without it.
 func (s *Server) Remove(ctx context.Context, node int32) error { return s.membership.Remove(ctx, node) }
 
-// previousLevel is the feature level of the previous release.
-const previousLevel = meta.NewestLevel - 1
-
 // FeatureLevel is the level that a cluster reaches once all its nodes run this release.
 const FeatureLevel = meta.NewestLevel
 
-// oldestHeldLevel is the lowest level that any release could hold. A node keeps its flags in an upgrade.
-const oldestHeldLevel = 5
-
 func (c Config) validateHeldLevel() error {
-	if level := c.HoldFeatureLevel; level != 0 && (level < oldestHeldLevel || level > meta.NewestLevel) {
-		return fmt.Errorf("cannot hold feature level %d: use %d for the previous release, %d for this one, or 0 for no limit", level, previousLevel, meta.NewestLevel)
+	switch level := c.HoldFeatureLevel; {
+	case level > meta.NewestLevel:
+		return fmt.Errorf("cannot hold feature level %d: use %d for the previous release, %d for this one, or 0 for no limit", level, meta.NewestLevel-1, meta.NewestLevel)
+	case level != 0 && level < meta.FloorLevel:
+		return fmt.Errorf("cannot hold feature level %d, because this release needs %d: restart all nodes on 0.7.0 without --hold-feature-level first, "+
+			"or stop all nodes and upgrade them together without it", level, meta.FloorLevel)
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 
 func TestLevelRisesWhenNoNodeHoldsIt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
+		const previousLevel = meta.NewestLevel - 1
 		held := previousLevel
 		c := &trio{t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{}, nodes: map[int32]*Server{}}
 		c.change = func(config *Config) { config.HoldFeatureLevel = held }
@@ -42,10 +43,8 @@ func TestLevelRisesWhenNoNodeHoldsIt(t *testing.T) {
 }
 
 func TestLevelOfAnotherReleaseCannotBeHeld(t *testing.T) {
-	for _, level := range []uint32{oldestHeldLevel - 1, meta.NewestLevel + 1} {
-		if (Config{HoldFeatureLevel: level}).Validate() == nil {
-			t.Errorf("level %d is accepted", level)
-		}
+	for level, step := range map[uint32]string{meta.FloorLevel - 1: "restart all nodes on 0.7.0", meta.NewestLevel + 1: "for the previous release"} {
+		wantErrorText(t, Config{HoldFeatureLevel: level}.Validate(), step)
 	}
 }
 

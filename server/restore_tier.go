@@ -13,7 +13,6 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/backup"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/recovery"
 	"github.com/stela-db/stela/server/tier"
 )
@@ -63,7 +62,7 @@ func (r *restorer) tierSettings() tier.Settings {
 
 // moveTier gives the cluster its own location or none, so that it can never use the original's.
 func (r *restorer) moveTier(restored *recovery.Restored) (err error) {
-	if r.target.Store != nil && restored.View().Supports(meta.Tiering) {
+	if r.target.Store != nil {
 		if err := r.copySlices(restored); err != nil {
 			return err
 		}

@@ -40,11 +40,6 @@ func TestInheritedConfigsTravelWithATopic(t *testing.T) {
 	}
 	s.expect(0, export, "topic import chosen -c retention.ms=2592000000")
 	s.wantOwn("chosen", "retention.ms segment.ms")
-
-	older := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) { c.HoldFeatureLevel = 8 }))
-	older.expect(0, export, "topic import orders")
-	older.wantOwn("orders", "copy.origin retention.ms segment.ms")
-	older.expect(0, "", "topic describe orders", "retention.ms 2592000000")
 }
 
 func TestStelasOwnConfigsAreInherited(t *testing.T) {

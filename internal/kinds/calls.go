@@ -89,9 +89,9 @@ const (
 	// CallNodeReport asks a node for its readiness, disk space and traffic (server/internal/api/admin).
 	CallNodeReport uint8 = 31
 
-	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/internal/queues/queue).
+	// CallQueueReceive was sent below feature level 6, and has no handler.
 	CallQueueReceive uint8 = 32
-	// CallQueueReceiveBusy is CallQueueReceive for a worker that says whether it is busy (server/internal/queues/queue).
+	// CallQueueReceiveBusy asks a shard's leader to lock records for an HTTP worker (server/internal/queues/queue).
 	CallQueueReceiveBusy uint8 = 48
 	// CallQueueNotes is CallQueueAcknowledge with errors and retry times (server/internal/queues/queue).
 	CallQueueNotes uint8 = 49
@@ -99,7 +99,7 @@ const (
 	CallQueueSurvey uint8 = 50
 	// CallQueueAcknowledge forwards acknowledgements to a shard's leader (server/internal/queues/queue).
 	CallQueueAcknowledge uint8 = 33
-	// CallQueueStatus asks a shard's leader for the backlog of queues (server/internal/queues/queue).
+	// CallQueueStatus was sent below feature level 6, and has no handler.
 	CallQueueStatus uint8 = 34
 	// CallQueueLocate asks a shard's leader for the offsets at a time (server/internal/queues/queue).
 	CallQueueLocate uint8 = 35
@@ -109,7 +109,7 @@ const (
 	CallQueueMembers uint8 = 37
 	// CallQueueCancel asks a shard's leader to settle a record that waits (server/internal/queues/queue).
 	CallQueueCancel uint8 = 44
-	// CallQueueReport is CallQueueStatus with the totals of removed and cancelled records (server/internal/queues/queue).
+	// CallQueueReport asks a shard's leader for the backlog and the totals of queues (server/internal/queues/queue).
 	CallQueueReport uint8 = 45
 	// CallQueueCensus is CallQueueReport with the number of offsets that were not searched for delays (server/internal/queues/queue).
 	CallQueueCensus uint8 = 64

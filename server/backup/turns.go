@@ -170,7 +170,7 @@ func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
 		}
 		calls.Go(func() { // ends with ctx
 			asked := time.Now()
-			r, err := rpc.CallNew(ctx, a.config.Source.Replication, peer.Node, kinds.CallBackupStatus, nil)
+			r, err := rpc.Call(ctx, a.config.Source.Replication, peer.Node, kinds.CallBackupStatus, nil)
 			if err != nil {
 				return
 			}
@@ -189,8 +189,7 @@ func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
 }
 
 // handleStatus responds with the location, whether the node uploads and whether it is able to, and the
-// covered time in milliseconds since 1970. The state of its mountGuard and the retention in milliseconds
-// follow, except in older releases.
+// covered time in milliseconds since 1970. The state of its mountGuard and the retention in milliseconds follow.
 func (a *Archiver) handleStatus(_ context.Context, _ *rpc.Reader, w *rpc.Writer) error {
 	able, s := a.isAble(), a.update(func(*status) {})
 	w.Bytes([]byte(s.location))
@@ -210,7 +209,7 @@ func (a *Archiver) handleStatus(_ context.Context, _ *rpc.Reader, w *rpc.Writer)
 
 // AskSettings returns a node's canonical location and its retention, or zeros for what the node does not tell.
 func AskSettings(ctx context.Context, transport rpc.Transport, node int32) (location string, retention time.Duration) {
-	r, err := rpc.CallNew(ctx, transport, node, kinds.CallBackupStatus, nil)
+	r, err := rpc.Call(ctx, transport, node, kinds.CallBackupStatus, nil)
 	if err != nil {
 		return "", 0
 	}

@@ -2,11 +2,9 @@ package tier
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
@@ -23,7 +21,7 @@ const (
 	cannotRead  replication.Handicap = 2
 )
 
-// A nodeState is what a node tells the others about its location. An older release counts as the zero value.
+// A nodeState is what a node tells the others about its location.
 type nodeState struct {
 	handicap replication.Handicap
 	vacant   bool // see errVacant
@@ -54,12 +52,11 @@ func (t *Tier) exchangeStates(ctx context.Context, adopted bool) map[int32]nodeS
 			continue
 		}
 		calls.Go(func() { // ends with ctx
-			var state nodeState
-			if r, err := rpc.CallNew(ctx, t.config.Replication, peer.Node, kinds.CallTierState, request); err == nil {
-				state = nodeState{replication.Handicap(r.Int()), r.Bool(), r.Bool()}
-			} else if !errors.Is(err, apierr.ErrUnsupported) {
+			r, err := rpc.Call(ctx, t.config.Replication, peer.Node, kinds.CallTierState, request)
+			if err != nil {
 				return
 			}
+			state := nodeState{replication.Handicap(r.Int()), r.Bool(), r.Bool()}
 			t.config.Replication.SetHandicap(peer.Node, state.handicap)
 			mu.Lock()
 			defer mu.Unlock()

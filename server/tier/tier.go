@@ -80,8 +80,6 @@ type Shard interface {
 	CommitSlice(ctx context.Context, generation uint64, s *layout.Slice) error
 	// SetInTier replicates a change of layout.PartitionRow.InTier, if all replicas know that command.
 	SetInTier(ctx context.Context, generation uint64, partition record.Partition, inTier bool) error
-	// CanTier reports whether all replicas know slices.
-	CanTier() bool
 	// ReadInOrder is ReadRun for a caller that will read the following runs too.
 	ReadInOrder(run *index.Run) (batches []byte, release func(), err error)
 }
@@ -239,7 +237,7 @@ func (l *leader) repeat(job string, interval time.Duration, round func(generatio
 	for pause := shortest; sleep.For(l.ctx, pause) == nil; {
 		var err error
 		generation, leading := l.shard.Generation()
-		if pause = shortest; leading && l.shard.CanTier() && l.config.View().TierID() != "" {
+		if pause = shortest; leading && l.config.View().TierID() != "" {
 			err, pause = round(generation), interval
 		}
 		if errors.Is(err, errDoubted) { // The watcher reports the reason.

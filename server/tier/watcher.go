@@ -13,7 +13,6 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 const (
@@ -58,7 +57,7 @@ func (w *watcher) run() {
 	}
 	for sleep.For(w.ctx, pause) == nil {
 		view := w.config.View()
-		if _, formed := w.config.Replication.Cluster(); !formed || !view.Supports(meta.FeatureLevels) || w.config.Store == nil && view.TierID() == "" {
+		if _, formed := w.config.Replication.Cluster(); !formed || !view.IsAtFloor() || w.config.Store == nil && view.TierID() == "" {
 			continue
 		}
 		isNeeded := tieredTopic(view) != nil
@@ -220,7 +219,7 @@ func (w *watcher) replace(ctx context.Context, unclaimed error) error {
 // Doubt says why this node may have been started with a wrong location, or is "". A rolling restart must
 // not go on meanwhile.
 func (t *Tier) Doubt() string {
-	if t.config.Store == nil || t.foundLocation.Load() || t.vacant.Load() || !t.config.View().Supports(meta.FeatureLevels) {
+	if t.config.Store == nil || t.foundLocation.Load() || t.vacant.Load() || !t.config.View().IsAtFloor() {
 		return ""
 	}
 	return "it has not found its tier with the newest slices, or cannot write there"

@@ -101,7 +101,7 @@ func validate(t *testing.T) {
 
 func (r *release) install() {
 	t := r.t
-	r.startInOrder(func() { run(t, install+"--set holdFeatureLevel=5") }, "stela-2", "stela-1", "stela-0")
+	r.startInOrder(func() { run(t, install+"--set holdFeatureLevel=9") }, "stela-2", "stela-1", "stela-0")
 	r.settles(1, 2, 3)
 	check(t, equal("zones", run(t, `kubectl get pods --no-headers -o custom-columns=:spec.nodeName | cut -c1 | sort | xargs`), "a b c\n"))
 	var err error
@@ -117,7 +117,7 @@ func (r *release) install() {
 	r.exec(fmt.Sprint("topic create load --partitions ", partitions))
 	r.load = startLoad(t, r.login.TLS)
 	r.load.advances(t)
-	check(t, equal("held level", r.cluster().FeatureLevel, 5))
+	check(t, equal("held level", r.cluster().FeatureLevel, 9))
 }
 
 // checkRacks checks that each node has the zone of its machine, which starts the machine's name.
@@ -159,7 +159,7 @@ func (r *release) rollOut() {
 	r.hold()
 	r.settles(1, 2, 3)
 	r.locked(func() { check(r.t, equal("the fewest running pods", r.fewest, 2)) })
-	r.eventually("raise the level", func() error { return equal("raised", r.cluster().FeatureLevel > 5, true) })
+	r.eventually("raise the level", func() error { return equal("raised", r.cluster().FeatureLevel > 9, true) })
 	run(r.t, "! grep 'other users' logs/stela-*")
 }
 

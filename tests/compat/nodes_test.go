@@ -3,7 +3,12 @@ package compat
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stela-db/stela/client"
@@ -44,6 +49,36 @@ func (n *nodes) level(node int) (int, error) {
 	}
 	err = json.Unmarshal(b, &cluster)
 	return cluster.Level, err
+}
+
+// awaitLevel waits until all nodes are at a feature level.
+func (n *nodes) awaitLevel(want int) {
+	n.t.Helper()
+	n.Eventually("feature level", func(context.Context) error {
+		for node := 1; node <= n.Size; node++ {
+			if level, err := n.level(node); level != want || err != nil {
+				return errors.Join(fmt.Errorf("node %d is at level %d, want %d", node, level, want), err)
+			}
+		}
+		return nil
+	})
+}
+
+// ask returns the status and the body of a response of node 1.
+func (n *nodes) ask(ctx context.Context, method, path, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+n.HTTP(1)+path, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	request.Close = true
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	return response.Status + " " + string(text), err
 }
 
 func get(resource string) ([]byte, error) {

@@ -63,18 +63,6 @@ func (n *nodes) storeSecret() *client.Stream {
 	return stream
 }
 
-// checkEventStoreWaits checks that a mixed cluster rejects what its old nodes could not apply.
-func (n *nodes) checkEventStoreWaits(stream *client.Stream) {
-	n.t.Helper()
-	if _, err := stream.Erase(n.t.Context(), client.ExpectAny, 1); !errors.Is(err, client.ErrOldNode) {
-		n.t.Errorf("erase beside an old node: %v", err)
-	}
-	tagged := client.Topic{Name: "tagged", Partitions: 1, Configs: map[string]string{"eventstore.tags": "true"}}
-	if err := n.client().CreateTopics(n.t.Context(), tagged); err == nil {
-		n.t.Error("created a topic with tags beside an old node")
-	}
-}
-
 // eraseSecret searches all data directories before and after the erasure.
 func (n *nodes) eraseSecret(stream *client.Stream) {
 	n.t.Helper()

@@ -8,31 +8,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
 )
-
-// checkQueuesWait checks that a mixed cluster stores nothing of a queue, which its old nodes could not apply.
-func (n *nodes) checkQueuesWait() {
-	t := n.t
-	t.Helper()
-	if _, err := n.client().Queue("early").Declare(t.Context(), client.QueueConfig{Topics: []string{"load"}}); !errors.Is(err, client.ErrOldNode) {
-		t.Errorf("declare a queue beside an old node: %v", err)
-	}
-	kafka := n.franz()
-	for node := 1; node <= n.Size; node++ {
-		request := kmsg.NewPtrApiVersionsRequest()
-		request.ClientSoftwareName, request.ClientSoftwareVersion = "test", "1"
-		versions, err := request.RequestWith(t.Context(), kafka.Broker(node))
-		must(t, "versions", err)
-		for _, key := range versions.ApiKeys {
-			if key.ApiKey == kmsg.ShareGroupHeartbeat.Int16() || key.ApiKey == kmsg.ShareFetch.Int16() {
-				t.Errorf("node %d offers key %d beside an old node", node, key.ApiKey)
-			}
-		}
-	}
-}
 
 // work runs a worker on a new queue until the test ends. The function counts the distinct values that it has got.
 func (n *nodes) work(topic string) func() int {

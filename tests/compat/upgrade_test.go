@@ -43,7 +43,7 @@ func TestRollingUpgrade(t *testing.T) {
 	n.deleteTopicWithSecret()
 	var erased []*client.Stream
 	l.whileDown = func() { erased = append(erased, n.beginErasure(fmt.Sprint("leaver-", len(erased)))) }
-	l.upgrade(old, oldLevel, func() { checkJobs(n) })
+	l.upgrade(old, func() { checkJobs(n) })
 	l.whileDown = func() {}
 	checkJobs(n)
 	n.finishErasures(erased)
@@ -53,24 +53,6 @@ func TestRollingUpgrade(t *testing.T) {
 	checkJobs(restore(t, single))
 	l.nodes = restore(t, store) // Both releases have uploaded parts of this backup.
 	l.check()
-}
-
-// TestUpgradeSkipsARelease is TestRollingUpgrade from 0.2, which has neither erasures nor queues.
-func TestUpgradeSkipsARelease(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs git and the history; runs in `make soak`")
-	}
-	old := testprogram.Release(t, "30eb2e6")
-	n := newNodes(t, 3)
-	n.startAll(old)
-	l := n.load()
-	person := n.storeSecret()
-	l.upgrade(old, 4, func() {
-		n.checkEventStoreWaits(person)
-		n.checkConsoleBesideOldNode()
-		n.checkQueuesWait()
-	})
-	l.finish(person, n.work("load"))
 }
 
 // replace restarts a node with other programs.
@@ -85,7 +67,7 @@ func (l *load) replace(node int, programs string) {
 }
 
 // upgrade replaces the old programs on all nodes. It calls mixed while only node 3 still runs them.
-func (l *load) upgrade(old string, oldLevel int, mixed func()) {
+func (l *load) upgrade(old string, mixed func()) {
 	n := l.nodes
 	l.replace(1, built)
 	l.replace(2, built)
@@ -98,14 +80,7 @@ func (l *load) upgrade(old string, oldLevel int, mixed func()) {
 	l.replace(2, old)
 	l.replace(2, built)
 	l.replace(3, built)
-	n.Eventually("feature level", func(context.Context) error {
-		for node := 1; node <= n.Size; node++ {
-			if level, err := n.level(node); level != int(server.FeatureLevel) || err != nil {
-				return errors.Join(fmt.Errorf("node %d is at level %d", node, level), err)
-			}
-		}
-		return nil
-	})
+	n.awaitLevel(int(server.FeatureLevel))
 }
 
 // finish erases what the old release has written to a stream, and checks the results of all clients.

@@ -12,7 +12,7 @@ fullnameOverride: ""
 replicas: 3
 
 # Keeps the feature level from rising above this one, so that an upgrade can be rolled back. 0: no limit.
-# holdFeatureLevel: 8
+# holdFeatureLevel: 9
 
 # An upgrade drops the backup, its retention, the tier or a broker config only if it is listed here.
 unset: []

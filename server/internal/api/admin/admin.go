@@ -72,7 +72,7 @@ func (a *Admin) askCoordinator(ctx context.Context, shard broker.CoordinatorShar
 	message.Rest(request)
 	readOnly := kind == kinds.CallInspectGroups || kind == kinds.CallOpenTransactions
 	err = rpc.CallLeader(ctx, shard, readOnly, func(node int32) (err error) {
-		response, err = rpc.CallNew(ctx, a.config.Transport, node, kind, message)
+		response, err = rpc.Call(ctx, a.config.Transport, node, kind, message)
 		return err
 	})
 	if readOnly && errors.Is(err, apierr.ErrTimedOut) { // No outcome can be unknown.

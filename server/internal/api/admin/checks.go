@@ -79,7 +79,7 @@ func (o *observations) diagnose() (d Diagnosis, problems map[string]bool) {
 func (o *observations) warnings(n *Report) (all []string) {
 	reported := map[string]bool{}
 	for _, c := range nodeChecks {
-		if slices.Contains([]string{"not-ready", "older-release", "joining", "leaving", "drained"}, c.name) {
+		if slices.Contains([]string{"not-ready", "joining", "leaving", "drained"}, c.name) {
 			continue
 		}
 		part, _, _ := strings.Cut(c.name, "-")

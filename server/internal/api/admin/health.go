@@ -147,9 +147,6 @@ var nodeChecks = []struct {
 	{"drained", func(n *Report, _ *observations) string {
 		return when(n.Change.State == members.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
 	}, "After the maintenance, run 'stela cluster resume'."},
-	{"older-release", func(n *Report, _ *observations) string {
-		return when(n.State == NodeOlder, "runs an older release")
-	}, "Finish the rolling upgrade."},
 	{"backup-not-on-all-nodes", func(n *Report, o *observations) string {
 		isBackedUp := slices.ContainsFunc(o.nodes, func(r Report) bool { return r.BackupAge > 0 })
 		return when(isBackedUp && n.State == NodeReady && n.BackupAge <= 0, "could not take the backup over")

@@ -21,7 +21,6 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 		status, says string
 	}{
 		{func() {}, Healthy, "All 3 nodes"},
-		{func() { nodes[2].State = NodeOlder }, Degraded, "Node 3 runs an older release"},
 		{func() { nodes[0].Change.State = members.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
 		{func() { nodes[1].BackupAge = time.Minute }, Degraded, "Node 1 is drained"}, // It may pass.
 		{func() { nodes[1].TierHazard, nodes[1].TierDelay = "b has versioning", time.Minute }, Degraded, "Node 2 reports that b has versioning."},

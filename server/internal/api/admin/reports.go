@@ -3,14 +3,12 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/internal/cluster/membership"
@@ -25,7 +23,6 @@ const (
 	NodeReady       = "ready"
 	NodeNotReady    = "not-ready"
 	NodeUnreachable = "unreachable"
-	NodeOlder       = "older-release" // It responds, but knows no reports.
 )
 
 // A Report is what a node says about itself. The fields after Lag are set only if it is ready or
@@ -60,7 +57,7 @@ type Report struct {
 	certificate certificateState
 
 	safeguards      []string // the settings with which it keeps clients out
-	knowsSafeguards bool     // An older release does not tell them.
+	knowsSafeguards bool     // The call for them has succeeded.
 
 	// These flags should be the same on all nodes. Each is "" if the node lacks it or does not tell it.
 	backupLocation, backupRetention string
@@ -72,10 +69,10 @@ type Report struct {
 //
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
-//	          tier's upload delay (ms), its problem, its hazard, its or the backup's doubt; an older release omits these four
-//	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
-//	          the tier's location unless the cluster has claimed one, the distances; releases before 0.6 omit these
-//	          the state of its certificate; releases before 0.7 omit it
+//	          tier's upload delay (ms), its problem, its hazard, its or the backup's doubt
+//	          held feature level, the tier's unchecked setting
+//	          the tier's location unless the cluster has claimed one, the distances
+//	          the state of its certificate
 //	          the queues that keep records beyond their retention; releases before 0.8 omit them
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
@@ -95,10 +92,7 @@ func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 }
 
 func (a *Admin) report(ctx context.Context, node int32) Report {
-	r, err := rpc.CallNew(ctx, a.config.Transport, node, kinds.CallNodeReport, nil)
-	if errors.Is(err, apierr.ErrUnsupported) {
-		return Report{Node: node, State: NodeOlder}
-	}
+	r, err := rpc.Call(ctx, a.config.Transport, node, kinds.CallNodeReport, nil)
 	if err != nil {
 		problem := "it does not respond"
 		for _, peer := range a.broker.Status().Peers {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"log/slog"
+	"slices"
 
 	"github.com/valyala/fasthttp"
 
@@ -28,6 +29,9 @@ const topicPattern = "/v1/topics/{topic+}"
 // add adds a route with its name in the metrics and its permission. The handler checks the permissions
 // that depend on the query or the body, which a comment at the call names.
 func (rt *router) add(method, path, name string, needed permission, handler httpserver.Handler) {
+	if !slices.Contains(healthRoutes, name) {
+		handler = rt.fromFloorOn(handler)
+	}
 	rt.handle(method, path, name, rt.checked(needed, handler))
 }
 
@@ -38,7 +42,7 @@ func (rt *router) addThrottled(method, path, name string, needed permission, quo
 
 // addSubscribable adds a read of a topic's events that a client may turn into a subscription.
 func (rt *router) addSubscribable(path, name string, handler httpserver.Handler) {
-	handler = rt.checked(onTopic(access.Read), rt.quotas.throttle(access.ConsumerByteRate, handler))
+	handler = rt.checked(onTopic(access.Read), rt.fromFloorOn(rt.quotas.throttle(access.ConsumerByteRate, handler)))
 	rt.handle("GET", path, name, keepSubscribersTrying(rt.logger, handler))
 }
 
@@ -53,6 +57,22 @@ func (rt *router) checked(needed permission, handler httpserver.Handler) httpser
 
 func (rt *router) handle(method, path, name string, handler httpserver.Handler) {
 	rt.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: rt.counted.Route(name)})
+}
+
+// healthRoutes are served at every feature level, because they tell why a node is not ready.
+var healthRoutes = []string{"live", "ready", "metrics", "cluster", "cluster_health"}
+
+// fromFloorOn keeps requests from a handler until the metadata has reached the lowest level at which nodes work.
+func (rt *router) fromFloorOn(handler httpserver.Handler) httpserver.Handler {
+	if rt.broker == nil {
+		return handler
+	}
+	return func(r *httpserver.Request) error {
+		if err := rt.broker.Metadata().AwaitFloor(r.Context); err != nil {
+			return err
+		}
+		return handler(r)
+	}
 }
 
 // clusterHeader names the cluster that a request is for. A client that knows its cluster from the

@@ -3,7 +3,6 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
@@ -99,7 +98,7 @@ func (r *request) alterAccess(rows []access.Row) error {
 // only a view that the controller has confirmed proves that.
 func (r *request) ensureAccess(rows []access.Row) error {
 	if len(rows) > 0 && r.broker().View().Access().Has(rows) {
-		if view, err := r.broker().Metadata().ConfirmedView(r.ctx); err == nil && view.Supports(meta.AccessControl) && view.Access().Has(rows) {
+		if view, err := r.broker().Metadata().ConfirmedView(r.ctx); err == nil && view.Access().Has(rows) {
 			r.noteUnchanged(wholeRequest{})
 			return nil
 		}

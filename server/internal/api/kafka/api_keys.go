@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
@@ -19,6 +18,7 @@ import (
 const (
 	keyProduce     = 0
 	keyFetch       = 1
+	keyMetadata    = 3
 	keyJoinGroup   = 11
 	keySyncGroup   = 14
 	keyAPIVersions = 18
@@ -29,13 +29,11 @@ type api struct {
 	key        int16
 	name       string // in the metrics
 	min, max   int16  // the versions that ApiVersions reports
-	olderMax   int16  // replaces max there until the cluster has meta.Kafka42Versions; 0 if it is the same
 	flexible   int16  // the first flexible version
 	allowLarge bool   // may be as large as Limits.RequestBytes
 	schema     []schemaField
 	handle     handler
-	byID       topicsByID   // of requests that may name topics by id; nil if the handler does that itself
-	feature    meta.Feature // that the cluster must have before ApiVersions reports the key; 0 for none
+	byID       topicsByID // of requests that may name topics by id; nil if the handler does that itself
 	// altersAccess: it decides who may do what once authentication is on, and so has its guard while that is off.
 	altersAccess bool
 	guard        guard                 // of Produce and Fetch: see topicAccess
@@ -53,7 +51,7 @@ type handler func(*request, kmsg.Request) kmsg.Response
 var apiTable = []api{
 	{key: 0, name: "produce", min: 0, max: 12, flexible: 9},
 	{key: 1, name: "fetch", min: 4, max: 17, flexible: 12},
-	{key: 2, name: "list_offsets", min: 1, max: 11, olderMax: 9, flexible: 6, schema: listOffsetsSchema(), handle: typedHandler(listOffsets), guard: typedGuard(guardListOffsets)},
+	{key: 2, name: "list_offsets", min: 1, max: 11, flexible: 6, schema: listOffsetsSchema(), handle: typedHandler(listOffsets), guard: typedGuard(guardListOffsets)},
 	{key: 3, name: "metadata", min: 0, max: 13, flexible: 9, schema: metadataSchema(), handle: typedHandler(metadata), guard: typedGuard(guardMetadata)},
 	{key: 8, name: "offset_commit", min: 2, max: 10, flexible: 8, schema: offsetCommitSchema(), byID: typedTopicsByID(offsetCommitByID), handle: typedHandler(offsetCommit), guard: typedGuard(guardOffsetCommit)},
 	{key: 9, name: "offset_fetch", min: 1, max: 10, flexible: 6, schema: offsetFetchSchema(), byID: typedTopicsByID(offsetFetchByID), handle: typedHandler(offsetFetch), guard: typedGuard(guardOffsetFetch)},
@@ -71,11 +69,11 @@ var apiTable = []api{
 	{key: 21, name: "delete_records", min: 0, max: 2, flexible: 2, schema: deleteRecordsSchema(), handle: typedHandler(deleteRecords), guard: typedGuard(guardDeleteRecords)},
 	{key: 22, name: "init_producer_id", min: 0, max: 5, flexible: 2, schema: initProducerIDSchema(), handle: typedHandler(initProducerID), guard: typedGuard(guardInitProducerID)},
 	{key: 23, name: "offset_for_leader_epoch", min: 2, max: 4, flexible: 4, schema: offsetForLeaderEpochSchema(), handle: typedHandler(offsetForLeaderEpoch), guard: typedGuard(guardOffsetForLeaderEpoch)},
-	{key: 24, name: "add_partitions_to_txn", min: 0, max: 3, flexible: 3, feature: meta.Transactions, schema: addPartitionsToTxnSchema(), handle: typedHandler(addPartitionsToTxn), guard: typedGuard(guardAddPartitionsToTxn)},
-	{key: 25, name: "add_offsets_to_txn", min: 0, max: 4, flexible: 3, feature: meta.Transactions, schema: addOffsetsToTxnSchema(), handle: typedHandler(addOffsetsToTxn), guard: typedGuard(guardAddOffsetsToTxn)},
-	{key: 26, name: "end_txn", min: 0, max: 5, flexible: 3, feature: meta.Transactions, schema: endTxnSchema(), handle: typedHandler(endTxn), guard: typedGuard(guardEndTxn)},
-	{key: 27, name: "write_txn_markers", min: 1, max: 2, olderMax: 1, flexible: 1, feature: meta.Transactions, schema: writeTxnMarkersSchema(), handle: typedHandler(writeTxnMarkers), guard: typedGuard(guardWriteTxnMarkers)},
-	{key: 28, name: "txn_offset_commit", min: 0, max: 5, flexible: 3, feature: meta.Transactions, schema: txnOffsetCommitSchema(), handle: typedHandler(txnOffsetCommit), guard: typedGuard(guardTxnOffsetCommit)},
+	{key: 24, name: "add_partitions_to_txn", min: 0, max: 3, flexible: 3, schema: addPartitionsToTxnSchema(), handle: typedHandler(addPartitionsToTxn), guard: typedGuard(guardAddPartitionsToTxn)},
+	{key: 25, name: "add_offsets_to_txn", min: 0, max: 4, flexible: 3, schema: addOffsetsToTxnSchema(), handle: typedHandler(addOffsetsToTxn), guard: typedGuard(guardAddOffsetsToTxn)},
+	{key: 26, name: "end_txn", min: 0, max: 5, flexible: 3, schema: endTxnSchema(), handle: typedHandler(endTxn), guard: typedGuard(guardEndTxn)},
+	{key: 27, name: "write_txn_markers", min: 1, max: 2, flexible: 1, schema: writeTxnMarkersSchema(), handle: typedHandler(writeTxnMarkers), guard: typedGuard(guardWriteTxnMarkers)},
+	{key: 28, name: "txn_offset_commit", min: 0, max: 5, flexible: 3, schema: txnOffsetCommitSchema(), handle: typedHandler(txnOffsetCommit), guard: typedGuard(guardTxnOffsetCommit)},
 	{key: 29, name: "describe_acls", min: 1, max: 3, flexible: 2, schema: describeACLsSchema(), handle: typedHandler(describeACLs), guard: typedGuard(guardDescribeACLs)},
 	{key: 30, name: "create_acls", min: 1, max: 3, flexible: 2, schema: createACLsSchema(), handle: typedHandler(createACLs), altersAccess: true, guard: typedGuard(guardCreateACLs)},
 	{key: 31, name: "delete_acls", min: 1, max: 3, flexible: 2, schema: deleteACLsSchema(), handle: typedHandler(deleteACLs), altersAccess: true, guard: typedGuard(guardDeleteACLs)},
@@ -103,19 +101,19 @@ var apiTable = []api{
 	{key: 57, name: "update_features", min: 0, max: 2, flexible: 0, schema: updateFeaturesSchema(), handle: typedHandler(updateFeatures), guard: typedGuard(guardUpdateFeatures)},
 	{key: 60, name: "describe_cluster", min: 0, max: 2, flexible: 0, schema: describeClusterSchema(), handle: typedHandler(describeCluster), guard: typedGuard(guardDescribeCluster)},
 	{key: 61, name: "describe_producers", min: 0, max: 0, flexible: 0, schema: describeProducersSchema(), handle: typedHandler(describeProducers), guard: typedGuard(guardDescribeProducers)},
-	{key: 65, name: "describe_transactions", min: 0, max: 0, flexible: 0, feature: meta.Transactions, schema: describeTransactionsSchema(), handle: typedHandler(describeTransactions), guard: typedGuard(guardDescribeTransactions)},
-	{key: 66, name: "list_transactions", min: 0, max: 2, flexible: 0, feature: meta.Transactions, schema: listTransactionsSchema(), handle: typedHandler(listTransactions), guard: typedGuard(guardListTransactions)},
-	{key: 68, name: "consumer_group_heartbeat", min: 0, max: 1, flexible: 0, feature: meta.ConsumerProtocol, schema: consumerGroupHeartbeatSchema(), handle: typedHandler(consumerGroupHeartbeat), guard: typedGuard(guardConsumerGroupHeartbeat)},
-	{key: 69, name: "consumer_group_describe", min: 0, max: 1, flexible: 0, feature: meta.ConsumerProtocol, schema: consumerGroupDescribeSchema(), handle: typedHandler(consumerGroupDescribe), guard: typedGuard(guardConsumerGroupDescribe)},
+	{key: 65, name: "describe_transactions", min: 0, max: 0, flexible: 0, schema: describeTransactionsSchema(), handle: typedHandler(describeTransactions), guard: typedGuard(guardDescribeTransactions)},
+	{key: 66, name: "list_transactions", min: 0, max: 2, flexible: 0, schema: listTransactionsSchema(), handle: typedHandler(listTransactions), guard: typedGuard(guardListTransactions)},
+	{key: 68, name: "consumer_group_heartbeat", min: 0, max: 1, flexible: 0, schema: consumerGroupHeartbeatSchema(), handle: typedHandler(consumerGroupHeartbeat), guard: typedGuard(guardConsumerGroupHeartbeat)},
+	{key: 69, name: "consumer_group_describe", min: 0, max: 1, flexible: 0, schema: consumerGroupDescribeSchema(), handle: typedHandler(consumerGroupDescribe), guard: typedGuard(guardConsumerGroupDescribe)},
 	{key: 74, name: "list_config_resources", min: 0, max: 1, flexible: 0, schema: listConfigResourcesSchema(), handle: typedHandler(listConfigResources), guard: typedGuard(guardListConfigResources)},
 	{key: 75, name: "describe_topic_partitions", min: 0, max: 0, flexible: 0, schema: describeTopicPartitionsSchema(), handle: typedHandler(describeTopicPartitions), guard: typedGuard(guardDescribeTopicPartitions)},
-	{key: 76, name: "share_group_heartbeat", min: 1, max: 1, flexible: 0, feature: meta.Queues, schema: shareGroupHeartbeatSchema(), handle: typedHandler(shareGroupHeartbeat), guard: typedGuard(guardShareGroupHeartbeat)},
-	{key: 77, name: "share_group_describe", min: 1, max: 1, flexible: 0, feature: meta.Queues, schema: consumerGroupDescribeSchema(), handle: typedHandler(shareGroupDescribe), guard: typedGuard(guardShareGroupDescribe)},
-	{key: 78, name: "share_fetch", min: 1, max: 2, flexible: 0, feature: meta.Queues, schema: shareFetchSchema()},
-	{key: 79, name: "share_acknowledge", min: 1, max: 2, flexible: 0, feature: meta.Queues, schema: shareAcknowledgeSchema(), handle: typedHandler(shareAcknowledge), guard: unguarded},
-	{key: 90, name: "describe_share_group_offsets", min: 0, max: 1, flexible: 0, feature: meta.Queues, schema: describeShareOffsetsSchema(), handle: typedHandler(describeShareOffsets), guard: typedGuard(guardDescribeShareOffsets)},
-	{key: 91, name: "alter_share_group_offsets", min: 0, max: 0, flexible: 0, feature: meta.Queues, schema: alterShareOffsetsSchema(), handle: typedHandler(alterShareOffsets), guard: typedGuard(guardAlterShareOffsets)},
-	{key: 92, name: "delete_share_group_offsets", min: 0, max: 0, flexible: 0, feature: meta.Queues, schema: deleteShareOffsetsSchema(), handle: typedHandler(deleteShareOffsets), guard: typedGuard(guardDeleteShareOffsets)},
+	{key: 76, name: "share_group_heartbeat", min: 1, max: 1, flexible: 0, schema: shareGroupHeartbeatSchema(), handle: typedHandler(shareGroupHeartbeat), guard: typedGuard(guardShareGroupHeartbeat)},
+	{key: 77, name: "share_group_describe", min: 1, max: 1, flexible: 0, schema: consumerGroupDescribeSchema(), handle: typedHandler(shareGroupDescribe), guard: typedGuard(guardShareGroupDescribe)},
+	{key: 78, name: "share_fetch", min: 1, max: 2, flexible: 0, schema: shareFetchSchema()},
+	{key: 79, name: "share_acknowledge", min: 1, max: 2, flexible: 0, schema: shareAcknowledgeSchema(), handle: typedHandler(shareAcknowledge), guard: unguarded},
+	{key: 90, name: "describe_share_group_offsets", min: 0, max: 1, flexible: 0, schema: describeShareOffsetsSchema(), handle: typedHandler(describeShareOffsets), guard: typedGuard(guardDescribeShareOffsets)},
+	{key: 91, name: "alter_share_group_offsets", min: 0, max: 0, flexible: 0, schema: alterShareOffsetsSchema(), handle: typedHandler(alterShareOffsets), guard: typedGuard(guardAlterShareOffsets)},
+	{key: 92, name: "delete_share_group_offsets", min: 0, max: 0, flexible: 0, schema: deleteShareOffsetsSchema(), handle: typedHandler(deleteShareOffsets), guard: typedGuard(guardDeleteShareOffsets)},
 }
 
 // typedHandler turns a function that takes its own request type into a handler.

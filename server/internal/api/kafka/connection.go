@@ -178,6 +178,9 @@ func (c *connection) request(size uint32) error {
 	}
 	c.server.metrics.ReceivedBytes.Add(int64(size) + 4)
 	h := parseHeaderStart(start)
+	if err := c.awaitFloor(h.key); err != nil {
+		return err
+	}
 	api := c.server.apiByKey(h.key)
 	switch {
 	case h.key == keyAPIVersions && !api.supports(h.version):
@@ -194,6 +197,15 @@ func (c *connection) request(size uint32) error {
 		return tooLarge(api.name+" request", size, limits.maxRequestBytes(api))
 	}
 	return c.startHandler(api, h)
+}
+
+// awaitFloor returns an error below the lowest feature level at which nodes work. The requests that find the nodes
+// pass, because clients blame their TLS or SASL settings for a connection that closes at once.
+func (c *connection) awaitFloor(key int16) error {
+	if b := c.server.config.Broker; b != nil && key != keyAPIVersions && key != keyMetadata {
+		return b.Metadata().AwaitFloor(c.ctx)
+	}
+	return nil
 }
 
 var errTooLarge = errors.New("the client must send smaller requests")

@@ -27,7 +27,6 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
@@ -58,7 +57,7 @@ func start(t testing.TB, limits Limits) (dial func() net.Conn, logged *lines) {
 	}
 	logged = &lines{}
 	s, err := NewServer(Config{
-		Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: limits, Quotas: noQuotas, Supports: allFeatures,
+		Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: limits, Quotas: noQuotas,
 		Logger: slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelInfo})),
 	})
 	if err != nil {
@@ -83,8 +82,6 @@ func start(t testing.TB, limits Limits) (dial func() net.Conn, logged *lines) {
 		return conn
 	}, logged
 }
-
-func allFeatures(meta.Feature) bool { return true }
 
 func noQuotas() *access.Quotas { return nil }
 
@@ -372,7 +369,7 @@ func TestAnnouncedBytesAreNotReserved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := NewServer(Config{Listeners: bound, Pool: frame.NewPool(1 << 20), Quotas: noQuotas, Supports: allFeatures})
+	s, err := NewServer(Config{Listeners: bound, Pool: frame.NewPool(1 << 20), Quotas: noQuotas})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -485,7 +482,7 @@ func TestConnectionLimitPerAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		counted := metrics.NewKafka(metrics.NewRegistry())
-		s, err := NewServer(Config{Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: Limits{PerAddress: 2}, Metrics: counted, Quotas: noQuotas, Supports: allFeatures})
+		s, err := NewServer(Config{Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: Limits{PerAddress: 2}, Metrics: counted, Quotas: noQuotas})
 		if err != nil {
 			t.Fatal(err)
 		}

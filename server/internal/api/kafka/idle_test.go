@@ -60,7 +60,7 @@ func newCrowd(t *testing.T, secure bool, limits Limits) *crowd {
 		t.Fatal(err)
 	}
 	c.server, err = NewServer(Config{
-		Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: limits, Metrics: metrics.NewKafka(metrics.NewRegistry()), Quotas: noQuotas, Supports: allFeatures,
+		Listeners: bound, Pool: frame.NewPool(1 << 20), Limits: limits, Metrics: metrics.NewKafka(metrics.NewRegistry()), Quotas: noQuotas,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ import (
 // idle returns a server without listeners and without a broker.
 func idle(t testing.TB, limits Limits) *Server {
 	t.Helper()
-	s, err := NewServer(Config{Listeners: make([]BoundListener, 1), Pool: frame.NewPool(64 << 20), Limits: limits, Quotas: noQuotas, Supports: allFeatures})
+	s, err := NewServer(Config{Listeners: make([]BoundListener, 1), Pool: frame.NewPool(64 << 20), Limits: limits, Quotas: noQuotas})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func changingQuotaServer(t *testing.T, quotas func() *access.Quotas) (s *Server,
 	}
 	s, err = NewServer(Config{
 		Listeners: bound, Pool: frame.NewPool(1 << 20), Metrics: metrics.NewKafka(metrics.NewRegistry()),
-		Quotas: quotas, Supports: allFeatures,
+		Quotas: quotas,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -34,8 +34,6 @@ type Config struct {
 
 	// Quotas returns the present quotas, nil without any: requests then pay only for this call. The default is the cluster's.
 	Quotas func() *access.Quotas
-	// Supports reports whether clients are told of a feature. The default asks the broker.
-	Supports func(meta.Feature) bool
 	// Meters count what clients have used of them. The default is new ones.
 	Meters *access.Meters
 }
@@ -57,7 +55,6 @@ type Server struct {
 	fetchSessions  atomic.Int64 // how many there are
 	clientLog      *rateLimitedLogger
 	quotas         func() *access.Quotas
-	supports       func(meta.Feature) bool
 	meters         *access.Meters
 	readvertised   atomic.Pointer[meta.Listener] // see Advertise; nil until then
 	ctx            context.Context               // ends with Close; the parent of all connections' contexts
@@ -104,9 +101,6 @@ func NewServer(config Config) (*Server, error) {
 	}
 	if s.quotas == nil {
 		s.quotas = func() *access.Quotas { return config.Broker.View().Access().Quotas() }
-	}
-	if s.supports = config.Supports; s.supports == nil {
-		s.supports = func(f meta.Feature) bool { return config.Broker.MayOffer(f) }
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil

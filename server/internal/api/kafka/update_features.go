@@ -21,7 +21,7 @@ func updateFeatures(r *request, in *kmsg.UpdateFeaturesRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.UpdateFeaturesResponse)
 	for i := range in.FeatureUpdates {
 		update := &in.FeatureUpdates[i]
-		if err := r.connection.server.checkFeatureUpdate(update, in.Version); err != nil {
+		if err := checkFeatureUpdate(update, in.Version); err != nil {
 			out.ErrorCode, out.ErrorMessage, out.Results = r.code(err), errorMessage(err), nil
 			return out
 		}
@@ -32,21 +32,21 @@ func updateFeatures(r *request, in *kmsg.UpdateFeaturesRequest) kmsg.Response {
 	return out
 }
 
-func (s *Server) checkFeatureUpdate(update *kmsg.UpdateFeaturesRequestFeatureUpdate, version int16) error {
+func checkFeatureUpdate(update *kmsg.UpdateFeaturesRequestFeatureUpdate, version int16) error {
 	const upgrade, unsafeDowngrade = 1, 3
 	if version >= 1 && (update.UpgradeType < upgrade || update.UpgradeType > unsafeDowngrade) {
 		return fmt.Errorf("%s: unknown upgrade type %d: %w", update.Feature, update.UpgradeType, errFeatureUpdate)
 	}
-	if level := s.finalizedLevel(update.Feature); update.MaxVersionLevel != level {
+	if level := finalizedLevel(update.Feature); update.MaxVersionLevel != level {
 		return fmt.Errorf("%s stays at level %d: %w", update.Feature, level, errFeatureUpdate)
 	}
 	return nil
 }
 
 // finalizedLevel returns the level that ApiVersions reports for a feature, or 0 if it reports none.
-func (s *Server) finalizedLevel(name string) int16 {
+func finalizedLevel(name string) int16 {
 	for _, f := range kafkaFeatures {
-		if f.name == name && s.supports(f.feature) {
+		if f.name == name {
 			return f.version
 		}
 	}

@@ -56,11 +56,8 @@ func (l brokerLog) CheckOn(ctx context.Context) error {
 	if err := l.confirmMetadata(ctx); err != nil {
 		return unavailable(err)
 	}
-	switch {
-	case !b.View().WantsSchemaRegistry():
+	if !b.View().HasSchemaRegistry() {
 		return errorf(http.StatusNotFound, "the schema registry is off; turn it on with 'stela cluster config set %s=true'", meta.KeySchemaRegistry)
-	case !b.Metadata().AwaitFeature(ctx, meta.SchemaRegistry):
-		return errorf(http.StatusNotImplemented, "the schema registry has to wait until every node runs this release without --hold-feature-level")
 	}
 	return nil
 }

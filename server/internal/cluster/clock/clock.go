@@ -9,7 +9,6 @@ package clock
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication"
 )
 
 // A Transport carries calls between nodes. *replication.Node is one.
@@ -34,9 +32,6 @@ type Config struct {
 	Nodes     func() []int32   // of the cluster, this one included
 	Local     func() time.Time // this node's time of day, which may be wrong; default time.Now
 	Transport Transport
-	// AllAnswer reports whether all nodes run releases that answer the question for the time. An error of one that
-	// does not is taken for agreement.
-	AllAnswer func() bool
 	Logger    *slog.Logger
 }
 
@@ -272,12 +267,7 @@ type peerClock struct {
 func (c *Clock) queryPeer(ctx context.Context, node int32) peerClock {
 	start, own := time.Now(), c.config.Local()
 	b, err := c.config.Transport.Call(ctx, node, kinds.CallClock, nil)
-	switch {
-	case errors.Is(err, replication.ErrUnreachable), ctx.Err() != nil:
-		return peerClock{}
-	case err != nil:
-		return peerClock{ok: !c.config.AllAnswer()}
-	case len(b) != 8:
+	if err != nil || ctx.Err() != nil || len(b) != 8 {
 		return peerClock{}
 	}
 	remote := time.Unix(0, int64(binary.LittleEndian.Uint64(b)))

@@ -38,7 +38,7 @@ func (c *Controller) checkConversion(ctx context.Context, r meta.Resource, s met
 		return nil
 	}
 	topic := c.View().TopicByName(r.Name)
-	if topic == nil || topic.Options.EventStore || topic.Options.Tiered || !c.AwaitFeature(ctx, meta.ConvertedTopics) {
+	if topic == nil || topic.Options.EventStore || topic.Options.Tiered {
 		return nil
 	}
 	check, err := c.config.Converter.Check(ctx, topic)

@@ -3,13 +3,18 @@ package controller
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
@@ -20,6 +25,9 @@ const (
 	levelTimeout = 2 * time.Second
 )
 
+// errBelowFloor makes a request wait until the level has been raised.
+var errBelowFloor = fmt.Errorf("the metadata has not reached feature level %d yet: %w", meta.FloorLevel, apierr.ErrNotController)
+
 // AgreedLevel returns the level that data shards may be raised to. A node that is alone has nobody to agree with.
 func (c *Controller) AgreedLevel() uint32 {
 	if len(c.config.Replication.Roster().Nodes()) == 1 {
@@ -28,8 +36,59 @@ func (c *Controller) AgreedLevel() uint32 {
 	return c.View().Level()
 }
 
-// runLevelUpgrades raises the level of the metadata whenever this node leads it and all nodes know a newer one, until Close.
+// AwaitFeature gives a new cluster the moment that it needs to agree on its feature level, and
+// reports whether the cluster has the feature.
+func (c *Controller) AwaitFeature(ctx context.Context, feature meta.Feature) bool {
+	ctx, cancel := context.WithTimeout(ctx, levelTimeout)
+	defer cancel()
+	for changed := c.watch(); !c.View().Supports(feature); changed = c.watch() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		case <-c.ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// AwaitFloor gives a new cluster a moment, and returns an error unless the metadata is at meta.FloorLevel. No
+// client may be served until then.
+func (c *Controller) AwaitFloor(ctx context.Context) error {
+	if c.View().IsAtFloor() || c.AwaitFeature(ctx, meta.Feature(meta.FloorLevel)) {
+		return nil
+	}
+	return fmt.Errorf("the node is waiting for its cluster to form, or to reach feature level %d: %w", meta.FloorLevel, apierr.ErrLeaderNotAvailable)
+}
+
+// reachFloor returns when the metadata is at meta.FloorLevel, or at Close. Until then every node looks for peers
+// that could not follow, and returns an error while its operator can still go back to their release.
+//
+// The leader does not wait for nodes that are down. It does hear a majority first, which it needs for the commit
+// anyway, because older nodes may have elected it.
+func (c *Controller) reachFloor() error {
+	for changed := c.watch(); c.ctx.Err() == nil && !c.View().IsAtFloor(); changed = c.watch() {
+		leads := c.isLeading()
+		levels := c.queryLevels()
+		if older := levels.below(meta.FloorLevel); len(older) > 0 && !c.View().IsAtFloor() {
+			return fmt.Errorf("nodes %v run a release before 0.7.0, or hold a feature level below %d: go back to their release, and upgrade "+
+				"all nodes to 0.7.0 without such a --hold-feature-level first; or stop all nodes and upgrade them together", older, meta.FloorLevel)
+		}
+		if !leads || !levels.hasMajorityOf(c.config.Replication.Roster().Voters()) || !c.raiseLevel(max(meta.FloorLevel, levels.common())) {
+			c.backoff(changed)
+		}
+	}
+	return nil
+}
+
+// runLevelUpgrades brings the metadata to the floor, and then raises its level whenever this node leads it and all
+// nodes know a newer one, until Close.
 func (c *Controller) runLevelUpgrades() {
+	if err := c.reachFloor(); err != nil {
+		c.config.Fatal(err)
+		return
+	}
 	var missing []int32 // the nodes that were logged last
 	warned := false
 	for c.ctx.Err() == nil {
@@ -46,23 +105,26 @@ func (c *Controller) runLevelUpgrades() {
 			}
 			continue
 		}
-		level, without := c.commonLevel()
-		if level > c.View().Level() {
-			if response := c.submitLocal(c.ctx, &meta.RaiseLevel{Level: level}); response.err == nil {
-				c.config.Logger.Info("feature level raised: nodes with a lower one cannot join any more", "level", level)
+		levels := c.queryLevels()
+		if levels.common() > c.View().Level() {
+			if c.raiseLevel(levels.common()) {
 				continue
 			}
-		} else if !slices.Equal(missing, without) {
+		} else if without := slices.Concat(levels.below(c.config.Level), levels.silent); !slices.Equal(missing, without) {
 			c.config.Logger.Info("feature level unchanged until these nodes are upgraded and do not hold it", "level", c.View().Level(), "nodes", without)
 			missing = without
 		}
-		timer := time.NewTimer(levelRetryBackoff)
-		select {
-		case <-timer.C:
-		case <-c.ctx.Done():
-			timer.Stop()
-		}
+		_ = sleep.For(c.ctx, levelRetryBackoff) // The loop ends with the context.
 	}
+}
+
+// raiseLevel reports whether it has succeeded.
+func (c *Controller) raiseLevel(level uint32) bool {
+	err := c.submitLocal(c.ctx, &meta.RaiseLevel{Level: level}).err
+	if err == nil {
+		c.config.Logger.Info("feature level raised: nodes with a lower one cannot join any more", "level", level)
+	}
+	return err == nil
 }
 
 func (c *Controller) isLeading() bool {
@@ -71,59 +133,68 @@ func (c *Controller) isLeading() bool {
 	return c.leading
 }
 
-// commonLevel returns the newest level that all nodes know, and the nodes that know less than this one. A node that
-// does not answer counts as level 0, since it may come back with any release.
-func (c *Controller) commonLevel() (level uint32, outdated []int32) {
-	ctx, cancel := context.WithTimeout(c.ctx, levelTimeout)
-	defer cancel()
-	type answer struct {
-		node  int32
-		level uint32
-	}
-	nodes := c.config.Replication.Roster().Nodes()
-	responses := make(chan answer, len(nodes))
-	for _, node := range nodes {
-		if node == c.config.Node {
-			responses <- answer{node, c.config.Level}
-			continue
-		}
-		c.running.Go(func() { // ends with ctx
-			known, err := c.queryFeatureLevel(ctx, node)
-			if err != nil {
-				c.config.Logger.Debug("cannot read feature level of node", "node", node, "error", err)
-			}
-			responses <- answer{node, known}
-		})
-	}
-	level = c.config.Level
-	for range nodes {
-		a := <-responses
-		if a.level < c.config.Level {
-			outdated = append(outdated, a.node)
-		}
-		level = min(level, a.level)
-	}
-	slices.Sort(outdated)
-	return level, outdated
+// nodeLevels are the newest feature levels that the nodes know and do not hold back.
+type nodeLevels struct {
+	known  map[int32]uint32 // includes this node
+	silent []int32          // the nodes that did not respond, in ascending order
 }
 
-// queryFeatureLevel returns the newest level that another node knows, 0 with an error.
-func (c *Controller) queryFeatureLevel(ctx context.Context, node int32) (uint32, error) {
-	b, err := c.config.Replication.Call(ctx, node, kinds.CallFeatureLevel, nil)
-	if err != nil {
-		return 0, err
+// common returns the level that all nodes know. It is 0 if one is silent, since that may come back with any release.
+func (l nodeLevels) common() uint32 {
+	if len(l.silent) > 0 {
+		return 0
 	}
-	if len(b) < 4 {
+	return slices.Min(slices.Collect(maps.Values(l.known)))
+}
+
+// below returns the nodes that have reported less than a level.
+func (l nodeLevels) below(level uint32) []int32 {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l.known)), func(node int32) bool { return l.known[node] >= level })
+}
+
+func (l nodeLevels) hasMajorityOf(voters []int32) bool {
+	heard := slices.DeleteFunc(slices.Clone(voters), func(node int32) bool { return slices.Contains(l.silent, node) })
+	return 2*len(heard) > len(voters)
+}
+
+// queryLevels asks all nodes at once.
+func (c *Controller) queryLevels() nodeLevels {
+	ctx, cancel := context.WithTimeout(c.ctx, levelTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards levels
+	levels := nodeLevels{known: map[int32]uint32{c.config.Node: c.config.Level}}
+	var calls sync.WaitGroup
+	for _, node := range c.config.Replication.Roster().Nodes() {
+		calls.Go(func() {
+			level, err := c.queryLevel(ctx, node)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				levels.silent = append(levels.silent, node)
+				return
+			}
+			levels.known[node] = level
+		})
+	}
+	calls.Wait()
+	slices.Sort(levels.silent)
+	return levels
+}
+
+func (c *Controller) queryLevel(ctx context.Context, node int32) (uint32, error) {
+	b, err := c.config.Replication.Call(ctx, node, kinds.CallFeatureLevel, nil)
+	switch {
+	case errors.Is(err, transport.ErrNoCall): // A release with levels registers the handler before it listens.
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case len(b) < 4:
 		return 0, fmt.Errorf("feature level of %d bytes: %w", len(b), record.ErrCorrupt)
 	}
 	return binary.LittleEndian.Uint32(b), nil
 }
 
-// handleFeatureLevel responds with the newest level that this node knows. Releases before level 1
-// respond with an error.
+// handleFeatureLevel responds with the newest level that this node knows and agrees to.
 func (c *Controller) handleFeatureLevel(context.Context, int32, []byte) ([]byte, error) {
-	if c.config.Level == 0 {
-		return nil, apierr.ErrUnsupported
-	}
 	return binary.LittleEndian.AppendUint32(nil, c.config.Level), nil
 }

@@ -56,7 +56,7 @@ func (c *Controller) NotFoundError(notFound error) error {
 }
 
 // AwaitMetadata waits until this node's metadata is as new as the leader's was when the node started, or ctx ends. Until
-// then it may lack topics; see NotFoundError.
+// then it may lack topics (see NotFoundError), or be below meta.FloorLevel.
 func (c *Controller) AwaitMetadata(ctx context.Context) {
 	for !c.caughtUp.Load() {
 		changed := c.watch()
@@ -102,6 +102,9 @@ func (c *Controller) isRegistered(self *meta.Broker) bool {
 func (c *Controller) Ready() error {
 	if c.group.Leader().Node < 0 {
 		return fmt.Errorf("metadata: %w", apierr.ErrLeaderNotAvailable)
+	}
+	if !c.View().IsAtFloor() {
+		return errBelowFloor
 	}
 	if !c.caughtUp.Load() {
 		return fmt.Errorf("metadata: not yet as new as the leader's: %w", apierr.ErrLeaderNotAvailable)

@@ -136,6 +136,9 @@ func (c *Controller) replicate(commands []byte, term record.Term) error {
 
 // submitLocal queues a request here, when this node leads or did a moment ago.
 func (c *Controller) submitLocal(ctx context.Context, request meta.Request) outcome {
+	if _, raises := request.(*meta.RaiseLevel); !raises && !c.View().IsAtFloor() {
+		return outcome{err: errBelowFloor}
+	}
 	call := &pendingRequest{request: request, response: make(chan outcome, 1)}
 	select {
 	case c.requests <- call:

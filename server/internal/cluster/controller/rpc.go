@@ -272,6 +272,9 @@ func (c *Controller) handleRequest(ctx context.Context, _ int32, b []byte) ([]by
 
 // forward brings a request to the node that leads the metadata.
 func (c *Controller) forward(ctx context.Context, node int32, request meta.Request) outcome {
+	if !c.View().IsAtFloor() {
+		return outcome{err: errBelowFloor}
+	}
 	b, err := encodeRequest(request)
 	if err != nil {
 		return outcome{err: err}

@@ -72,9 +72,6 @@ func (s *Service) change(ctx context.Context, edit func(*meta.View, *members.Reg
 		if err != nil {
 			return nil, err
 		}
-		if !view.Supports(meta.NodeRegistry) {
-			return nil, fmt.Errorf("nodes can change only once every node runs this release; finish the upgrade: %w", apierr.ErrUnsupported)
-		}
 		next := s.draft(view)
 		if err := edit(view, next); err != nil {
 			return nil, err

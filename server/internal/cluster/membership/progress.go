@@ -32,7 +32,7 @@ func (s *Service) run(ctx context.Context) {
 
 // commitProgress reports whether it has changed the registry.
 func (s *Service) commitProgress(ctx context.Context) bool {
-	if view := s.config.Metadata.View(); !view.Supports(meta.NodeRegistry) || !s.hasProgress(view) {
+	if !s.hasProgress(s.config.Metadata.View()) {
 		return false
 	}
 	_, err := s.change(ctx, func(_ *meta.View, next *members.Registry) error {

@@ -22,9 +22,6 @@ type AlterAccess struct {
 func (v *View) Access() *access.Rules { return v.access }
 
 func (m *StateMachine) alterAccess(r *AlterAccess) ([][]byte, Response, error) {
-	if !m.view.Supports(AccessControl) {
-		return nil, nil, fmt.Errorf("users, ACLs and quotas have to wait until every node runs this release: %w", ErrPolicyViolation)
-	}
 	changed, err := m.view.access.Prepare(r.Rows)
 	if errors.Is(err, access.ErrTooManyTokens) {
 		return nil, nil, fmt.Errorf("%w: %w", err, ErrPolicyViolation)

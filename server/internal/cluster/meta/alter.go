@@ -55,7 +55,7 @@ func (v *View) resolveResource(r Resource) (*alterTarget, error) {
 		}
 		return &alterTarget{resource: r, node: int32(node), configs: v.settings[int32(node)], marks: v.settingMarks[int32(node)]}, nil
 	case ResourceGroup:
-		return &alterTarget{resource: r, configs: v.Group(r.Name).Configs}, v.checkGroup(r.Name)
+		return &alterTarget{resource: r, configs: v.Group(r.Name).Configs}, CheckGroupName(r.Name)
 	default:
 		return nil, fmt.Errorf("resource type %d has no configs: %w", r.Type, ErrInvalidRequest)
 	}
@@ -230,12 +230,12 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		}
 	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
-	marks := m.view.marksOf(configs, t.marks, setsMinInsync || configs[KeyMinInsyncReplicas] != t.configs[KeyMinInsyncReplicas])
+	marks := marksOf(configs, t.marks, setsMinInsync || configs[KeyMinInsyncReplicas] != t.configs[KeyMinInsyncReplicas])
 	if t.converts {
 		marks |= markConverted
 	}
 	if t.topic != nil {
-		configs = m.view.configsToStore(asked, configs)
+		configs = configsToStore(asked, configs)
 	}
 	if maps.Equal(configs, t.stored()) && marks == t.marks {
 		return nil, nil
@@ -249,9 +249,7 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 // alterTopic returns the effective configs of a topic that is asked to store some, or why it cannot have them.
 func (m *StateMachine) alterTopic(t *alterTarget, asked map[string]string, check ConversionCheck) (map[string]string, error) {
 	configs := withInherited(asked)
-	if t.replaces || m.view.Supports(InheritedConfigs) { // Otherwise a deletion would succeed and leave the config set.
-		t.keepEventStore(asked, configs)
-	}
+	t.keepEventStore(asked, configs)
 	if err := checkStaysCopy(t.topic, configs); err != nil {
 		return nil, err
 	}
@@ -272,55 +270,6 @@ func (m *StateMachine) alterTopic(t *alterTarget, asked map[string]string, check
 func unknownConfig(t ResourceType, name string) error {
 	kind := map[ResourceType]string{ResourceTopic: "topic", ResourceBroker: "broker", ResourceGroup: "group"}[t]
 	return fmt.Errorf("unknown %s config name: %s: %w", kind, name, ErrInvalidConfig)
-}
-
-// RequiredFeature returns the feature that a setting needs, or 0 if every release knows it. Older
-// nodes would silently use the default instead of a value that they do not know.
-func RequiredFeature(name string, value *string) Feature {
-	if value == nil {
-		return 0
-	}
-	switch word := strings.TrimSpace(*value); name {
-	case KeyMaxMessageBytes, brokerMaxMessageBytes:
-		if parseLong(word, 0) > SmallBatchBytes {
-			return LargeBatches
-		}
-	case KeyHoldRetention, keyEventTypes:
-		return QueueOutcomes
-	case KeyCopySource, KeyCopyOrigin, keyCopyChecked:
-		return PlacedBatches
-	case KeyCopyDefaults:
-		return InheritedConfigs
-	case KeyLeaderRacks:
-		return LeaderRacks
-	case KeySchemaRegistry:
-		return SchemaRegistry
-	case KeyCopyErasable:
-		return SelectiveCopies
-	case KeyRemoteStorage:
-		if on, _ := parseBool(word); on {
-			return Tiering
-		}
-	case KeyEventTags:
-		return AtomicAppends
-	case KeyCleanupPolicy, "log." + KeyCleanupPolicy:
-		if word == "" {
-			return RelaxedConfigs
-		}
-	case KeyCompressionType, KeyTimestampType, "log." + KeyTimestampType:
-		if word != *value {
-			return RelaxedConfigs
-		}
-	}
-	return 0
-}
-
-// CheckSupported rejects a value that some nodes of the cluster may not know.
-func (v *View) CheckSupported(name, value string) error {
-	if v.Supports(RequiredFeature(name, &value)) {
-		return nil
-	}
-	return fmt.Errorf("%s=%q has to wait until every node runs this release without --hold-feature-level: %w", name, value, ErrInvalidConfig)
 }
 
 // checkConfigs checks all configs that are set for a resource, each by itself and in combination. What a broker had before is not
@@ -351,9 +300,6 @@ func (m *StateMachine) checkConfigs(t ResourceType, configs, before map[string]s
 			return fmt.Errorf("config %s can only be set when the broker starts: %w", name, ErrInvalidRequest)
 		}
 		if err := key.Check(configs[name]); err != nil {
-			return err
-		}
-		if err := m.view.CheckSupported(name, configs[name]); err != nil {
 			return err
 		}
 	}

@@ -17,18 +17,6 @@ func opening(name string) *IncrementalAlterConfigs {
 	return &IncrementalAlterConfigs{Resources: []ChangeConfigs{{Resource{ResourceTopic, name}, []ConfigChange{{Name: KeyCopySource, Operation: ConfigDelete}}}}}
 }
 
-func TestCreatorIsNotWrittenForEarlierReleases(t *testing.T) {
-	var written [2][]byte
-	for i, creator := range []access.Principal{"", "User:alice"} {
-		m := newMachine(t, nil)
-		do(t, m, &RaiseLevel{Level: uint32(TopicCreators) - 1})
-		written[i] = recordsOf(t, m, &CreateTopics{Topics: []CreateTopic{closedTopic("t")}, Creator: creator})[0]
-	}
-	if !bytes.Equal(written[0], written[1]) {
-		t.Errorf("the record is %q with a creator, and %q without", written[1], written[0])
-	}
-}
-
 func TestCreatorSurvivesChangesAndSnapshots(t *testing.T) {
 	m := newMachine(t, nil)
 	do(t, m, &RaiseLevel{Level: NewestLevel})
@@ -56,7 +44,6 @@ func TestCreatorSurvivesChangesAndSnapshots(t *testing.T) {
 
 func TestOpeningAndDeletingACopyExcludeEachOther(t *testing.T) {
 	m := newMachine(t, nil)
-	do(t, m, &RaiseLevel{Level: uint32(PlacedBatches)})
 	mustCreate(t, m, closedTopic("opened"), closedTopic("deleted"))
 	late := opening("deleted")
 	late.TopicIDs = map[string]record.TopicID{"deleted": m.View().TopicByName("deleted").ID}

@@ -2,11 +2,10 @@ package meta
 
 import "encoding/binary"
 
-// ConfigMarks say more about the configs of a topic or a broker than their values. Releases that know no marks ignore what they
-// stand for, so no record has one below the feature level of the mark.
+// ConfigMarks say more about the configs of a topic or a broker than their values.
 type ConfigMarks uint64
 
-// markMinInsync says that min.insync.replicas was set at a level of MinInsyncReplicas or higher. Older releases accepted any
+// markMinInsync says that min.insync.replicas was set at feature level 3 or higher. Older releases accepted any
 // value and ignored it, so that one without the mark must not make writes fail.
 const markMinInsync ConfigMarks = 1
 
@@ -31,11 +30,11 @@ func (d *decoder) marks() ConfigMarks {
 
 // marksOf returns the marks of configs that were changed. set says whether the change gave min.insync.replicas a value, be it
 // the one that it had.
-func (v *View) marksOf(configs map[string]string, before ConfigMarks, set bool) ConfigMarks {
+func marksOf(configs map[string]string, before ConfigMarks, set bool) ConfigMarks {
 	if _, ok := configs[KeyMinInsyncReplicas]; !ok {
 		return before &^ markMinInsync
 	}
-	if set && v.Supports(MinInsyncReplicas) {
+	if set {
 		return before | markMinInsync
 	}
 	return before

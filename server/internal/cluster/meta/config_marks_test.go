@@ -5,10 +5,13 @@ import (
 	"testing"
 )
 
-// raiseAll raises the metadata to the newest feature level.
-func raiseAll(t *testing.T, m *StateMachine) {
+// doUnmarked replays the record of a request without the marks at its end, as older releases wrote it.
+func doUnmarked(t *testing.T, m *StateMachine, request Request) {
 	t.Helper()
-	do(t, m, &RaiseLevel{Level: NewestLevel})
+	entry := recordsOf(t, m, request)[0]
+	if err := m.Replay(entry[:len(entry)-1], nil); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func minInsync(m *StateMachine, topic string) [2]any {
@@ -22,11 +25,10 @@ func TestMinInsyncReplicasCountsOnceItIsSetAgain(t *testing.T) {
 	m := newMachine(t, nil)
 	three := []Setting{{KeyMinInsyncReplicas, new("3")}}
 	topic, all := Resource{ResourceTopic, "old"}, Resource{ResourceBroker, ""}
-	mustCreate(t, m, CreateTopic{Name: "old", Partitions: 1, ReplicationFactor: -1, Configs: three}, CreateTopic{Name: "default", Partitions: 1, ReplicationFactor: -1})
+	doUnmarked(t, m, &CreateTopics{Topics: []CreateTopic{{Name: "old", Partitions: 1, ReplicationFactor: -1, Configs: three}}})
+	doUnmarked(t, m, &AlterConfigs{Resources: []ReplaceConfigs{{all, three}}})
+	mustCreate(t, m, CreateTopic{Name: "default", Partitions: 1, ReplicationFactor: -1})
 	set := ConfigChange{KeyMinInsyncReplicas, ConfigSet, new("3")}
-	if err := alter(t, m, all, set); err != nil {
-		t.Fatal(err)
-	}
 	check := func(when string, old, byDefault, created [2]any) {
 		t.Helper()
 		var exported bytes.Buffer
@@ -51,7 +53,6 @@ func TestMinInsyncReplicasCountsOnceItIsSetAgain(t *testing.T) {
 	}
 	ignored, counts := [2]any{3, false}, [2]any{3, true}
 	check("before the upgrade", ignored, ignored, ignored)
-	raiseAll(t, m)
 	mustCreate(t, m, CreateTopic{Name: "new", Partitions: 1, ReplicationFactor: -1, Configs: three})
 	check("after the upgrade", ignored, ignored, counts)
 	if err := alter(t, m, topic, ConfigChange{KeyRetentionMs, ConfigSet, new("5")}); err != nil {

@@ -236,10 +236,7 @@ func (v *View) DescribeTopic(topic *Topic, names ...string) []ConfigEntry {
 
 // DescribeConfigs is DescribeTopic for a topic with the given stored configs.
 func (v *View) DescribeConfigs(stored map[string]string, names ...string) []ConfigEntry {
-	keys, inherits := selectKeys(v.config.catalog.topic, names), v.Supports(InheritedConfigs)
-	if !inherits { // Links and imports learn from the config's absence that they cannot use it.
-		keys = slices.DeleteFunc(keys, func(key *ConfigKey) bool { return key.Name == KeyCopyDefaults })
-	}
+	keys := selectKeys(v.config.catalog.topic, names)
 	configs, inherited := effectiveConfigs(stored), inheritedBy(stored)
 	entries := make([]ConfigEntry, len(keys))
 	for i, key := range keys {
@@ -256,7 +253,7 @@ func (v *View) DescribeConfigs(stored map[string]string, names ...string) []Conf
 			_, overridden := stored[key.Name]
 			entries[i].describeInherited(value, overridden)
 		}
-		if inherits && describesCopy(key.Name) { // Some topic managers delete every config that is not a default.
+		if describesCopy(key.Name) { // Some topic managers delete every config that is not a default.
 			entries[i].Source, entries[i].Synonyms = SourceDefault, []ConfigSynonym{{Name: key.Name, Value: &value, Source: SourceDefault}}
 			entries[i].Inherited = value != ""
 		}

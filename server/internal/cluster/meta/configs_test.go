@@ -126,7 +126,7 @@ func TestAlterConfigs(t *testing.T) {
 		"append to default": {nil, []ConfigChange{{KeyCleanupPolicy, ConfigAppend, new("compact")}}, map[string]string{KeyCleanupPolicy: "delete,compact"}, nil},
 		"append again":      {map[string]string{KeyCleanupPolicy: "compact"}, []ConfigChange{{KeyCleanupPolicy, ConfigAppend, new("compact")}}, map[string]string{KeyCleanupPolicy: "compact"}, nil},
 		"subtract":          {map[string]string{KeyCleanupPolicy: "compact,delete"}, []ConfigChange{{KeyCleanupPolicy, ConfigSubtract, new("compact")}}, map[string]string{KeyCleanupPolicy: "delete"}, nil},
-		"subtract all":      {map[string]string{KeyCleanupPolicy: "compact"}, []ConfigChange{{KeyCleanupPolicy, ConfigSubtract, new("compact")}}, nil, ErrInvalidConfig},
+		"subtract all":      {map[string]string{KeyCleanupPolicy: "compact"}, []ConfigChange{{KeyCleanupPolicy, ConfigSubtract, new("compact")}}, map[string]string{KeyCleanupPolicy: ""}, nil},
 		"append to number":  {nil, []ConfigChange{{KeyRetentionMs, ConfigAppend, new("1")}}, nil, ErrInvalidConfig},
 		"unknown":           {nil, []ConfigChange{set("nope", "1")}, nil, ErrInvalidConfig},
 		"append to unknown": {nil, []ConfigChange{{"nope", ConfigAppend, new("1")}}, nil, ErrInvalidConfig},

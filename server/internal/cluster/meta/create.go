@@ -46,7 +46,7 @@ func (m *StateMachine) createTopics(now time.Time, r *CreateTopics) ([][]byte, R
 			response.Err = err
 			continue
 		}
-		if isClosed(topic.Configs) && m.view.Supports(TopicCreators) {
+		if isClosed(topic.Configs) {
 			topic.Creator = r.Creator
 		}
 		pending.apply(appendTopic([]byte{recordTopic}, topic))
@@ -103,7 +103,7 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	}
 	return &Topic{
 		Name: r.Name, ID: m.newTopicID(), Created: now.UTC().Truncate(time.Millisecond),
-		Configs: configs, Marks: m.view.marksOf(effective, 0, true), Partitions: m.assignShards(nil, count),
+		Configs: configs, Marks: marksOf(effective, 0, true), Partitions: m.assignShards(nil, count),
 	}, nil
 }
 
@@ -229,7 +229,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 	if isClosed(configs) && IsInternal(r.Name) {
 		return nil, fmt.Errorf("topic %q is internal, so it cannot have %s; copy to another name: %w", r.Name, KeyCopySource, ErrInvalidConfig)
 	}
-	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) && !takesDeadLetters(configs) || m.keepsOlderDefault(r)) {
+	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) && !takesDeadLetters(configs)) {
 		configs[KeyEventStore] = "true"
 	}
 	if isEventStore(configs) {
@@ -241,5 +241,5 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 	if err := m.checkConfigs(ResourceTopic, configs, nil); err != nil {
 		return nil, err
 	}
-	return m.view.configsToStore(asked, configs), m.checkTiering(r.Name, nil, configs)
+	return configsToStore(asked, configs), m.checkTiering(r.Name, nil, configs)
 }

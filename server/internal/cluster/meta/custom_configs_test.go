@@ -108,27 +108,3 @@ func TestCustomBrokerConfigs(t *testing.T) {
 		t.Errorf("a megabyte: %v", err)
 	}
 }
-
-// TestLargeBatchesWaitForAllNodes: nodes with feature level 0 take a max.message.bytes that they do not accept for the default.
-func TestLargeBatchesWaitForAllNodes(t *testing.T) {
-	m := newMachine(t, nil)
-	mustCreate(t, m, CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: -1})
-	set := func(value string) [2]error {
-		return [2]error{
-			alter(t, m, Resource{ResourceTopic, "t"}, ConfigChange{KeyMaxMessageBytes, ConfigSet, &value}),
-			alter(t, m, Resource{ResourceBroker, ""}, ConfigChange{brokerMaxMessageBytes, ConfigSet, &value}),
-		}
-	}
-	if errs := set("33554432"); errs != [2]error{} {
-		t.Error(errs)
-	}
-	for _, err := range set("33554433") {
-		if !errors.Is(err, ErrInvalidConfig) {
-			t.Errorf("before all nodes know it: %v", err)
-		}
-	}
-	do(t, m, &RaiseLevel{Level: uint32(LargeBatches)})
-	if errs := set("2147483647"); errs != [2]error{} {
-		t.Error(errs)
-	}
-}

@@ -54,20 +54,6 @@ func (m *StateMachine) isEventStoreName(name string) bool {
 	})
 }
 
-// IsShopTopic reports whether releases without ConvertedTopics make a new topic an event store,
-// because the order services use its name.
-func IsShopTopic(name string) bool {
-	return slices.Contains([]string{"order-commands", "order-events", "payment-events", "inventory-events", "shipping-events"}, name)
-}
-
-// keepsOlderDefault reports whether a new topic becomes an event store as it would on the older
-// nodes of the cluster. The order services could not convert it until those are upgraded. At level
-// 0 the cluster has not heard from all nodes yet, and they may all run this release.
-func (m *StateMachine) keepsOlderDefault(r *CreateTopic) bool {
-	return IsShopTopic(r.Name) && len(r.Configs) == 0 && m.view.Supports(FeatureLevels) && !m.view.Supports(ConvertedTopics) &&
-		!slices.ContainsFunc(m.view.brokerSynonyms([]string{KeyEventStoreTopics}), func(s ConfigSynonym) bool { return s.Source != SourceDefault })
-}
-
 // withoutRetention returns the configs of an event store with unlimited retention, and those of
 // any other topic unchanged. Events never expire, whatever the brokers' defaults say and whatever
 // limits an earlier release stored.
@@ -133,8 +119,6 @@ func (m *StateMachine) checkConversion(topic *Topic, configs map[string]string, 
 	switch {
 	case IsInternal(topic.Name):
 		cause = "it is internal"
-	case !m.view.Supports(ConvertedTopics):
-		cause = "some nodes run an older release or have not joined yet; upgrade or start them first"
 	case slices.Contains(parseList(policy), policyCompact):
 		cause = "it is compacted, which drops events; set cleanup.policy=delete first"
 	case check.Topic != topic.ID || check.Partitions != len(topic.Partitions):

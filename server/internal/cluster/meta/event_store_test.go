@@ -96,13 +96,7 @@ func TestValuesThatKafkaAccepts(t *testing.T) {
 		{KeyCompressionType, "zstd ", func(o TopicOptions) bool { return o.Recompress && o.Compression.Level == 3 }},
 		{KeyTimestampType, " LogAppendTime", func(o TopicOptions) bool { return o.LogAppendTime }},
 	} {
-		m := newMachine(t, nil)
-		do(t, m, &RaiseLevel{Level: 4})
-		// A node of the previous release would use the default instead, and delete the records.
-		if err := create(t, m, topicWith("t", c.name, c.value))[0].Err; !errors.Is(err, ErrInvalidConfig) {
-			t.Errorf("%s=%q at level 4: %v", c.name, c.value, err)
-		}
-		do(t, m, &RaiseLevel{Level: NewestLevel})
+		m := newestMachine(t, nil)
 		if err := create(t, m, topicWith("t", c.name, c.value))[0].Err; err != nil {
 			t.Errorf("%s=%q: %v", c.name, c.value, err)
 		} else if o := m.View().TopicByName("t").Options; !c.applied(o) {
@@ -182,10 +176,7 @@ func TestConversion(t *testing.T) {
 			Conversions: map[string]ConversionCheck{name: check},
 		}).(*AlterConfigsResult).Resources[0].Err
 	}
-	do(t, m, &RaiseLevel{Level: 4})
-	rejections := map[string]error{"older release": convert("t", nil)}
-	do(t, m, &RaiseLevel{Level: NewestLevel})
-	rejections["is compacted"] = convert("compacted", nil)
+	rejections := map[string]error{"is compacted": convert("compacted", nil)}
 	rejections["is internal"] = convert("__consumer_offsets", nil)
 	rejections["try again"] = convert("t", func(c *ConversionCheck) { c.Partitions = 2 })
 	rejections["changed while"] = convert("t", func(c *ConversionCheck) { c.Topic[0]++ })

@@ -22,8 +22,8 @@ func (v *View) Lineage() history.Lineage { return v.lineage }
 // BeginHistory records a fork on a stopped node whose partitions have the given ends, and calls changed
 // as Replay does. The node is the only one of its cluster, so it may raise the feature level by itself.
 func (m *StateMachine) BeginHistory(now time.Time, recoveredFrom string, ends map[record.Partition]record.Offset, changed func(key, value []byte)) error {
-	if !m.view.Supports(Forks) {
-		if err := m.Replay(binary.AppendUvarint([]byte{recordLevel}, uint64(Forks)), changed); err != nil {
+	if !m.view.IsAtFloor() {
+		if err := m.Replay(binary.AppendUvarint([]byte{recordLevel}, uint64(FloorLevel)), changed); err != nil {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ type GroupOptions struct {
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
 	// Sponsor is the client that set the last two configs. The nodes store dead letters only while it
-	// could copy the records itself. It is zero if that client was anonymous, or before QueueOutcomes.
+	// could copy the records itself. It is zero if that client was anonymous, or set them below feature level 6.
 	Sponsor access.Client
 }
 
@@ -167,7 +167,7 @@ func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string,
 	}
 	g.Name, g.Configs = name, configs
 	switch next := v.groupOptions(configs); {
-	case next.DeadLetterTopic == "" || !v.Supports(QueueOutcomes):
+	case next.DeadLetterTopic == "":
 		g.Options.Sponsor = access.Client{}
 	case by == nil:
 	case !by.Repeats:

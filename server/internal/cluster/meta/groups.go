@@ -52,7 +52,7 @@ type Subscription struct {
 const (
 	roleConsumer = 0
 	roleRedrive  = 1
-	roleGuest    = 2 // from GuestQueues on
+	roleGuest    = 2
 
 	roleFormer = 0x80 // is added to the others, from KeptPositions on
 )
@@ -158,7 +158,7 @@ type AlterQueue struct {
 type QueueStart struct {
 	Topic   record.TopicID
 	Redrive bool
-	Guest   bool            // of a new subscription; it is ignored before GuestQueues
+	Guest   bool            // of a new subscription
 	Adopt   bool            // an existing subscription ceases to be a guest's
 	Resume  bool            // a new subscription continues that of a deleted queue, if there is one
 	Offsets []record.Offset // of a new subscription, by partition
@@ -175,15 +175,8 @@ func CheckGroupName(name string) error {
 	return nil
 }
 
-func (v *View) checkGroup(name string) error {
-	if !v.Supports(Queues) {
-		return fmt.Errorf("queues and group configs have to wait until every node runs this release: %w", ErrInvalidRequest)
-	}
-	return CheckGroupName(name)
-}
-
 func (m *StateMachine) alterQueue(r *AlterQueue) ([][]byte, Response, error) {
-	if err := m.view.checkGroup(r.Name); err != nil {
+	if err := CheckGroupName(r.Name); err != nil {
 		return nil, nil, err
 	}
 	g := *m.view.Group(r.Name)
@@ -223,7 +216,7 @@ func (v *View) subscribe(g *Group, start *QueueStart) error {
 		if added, found = g.takeFormer(start); !found {
 			added = Subscription{Topic: t.ID, Redrive: start.Redrive, epoch: epoch}
 		}
-		added.Guest = start.Guest && v.Supports(GuestQueues)
+		added.Guest = start.Guest
 		g.Subscriptions = slices.Insert(g.Subscriptions, i, added)
 	}
 	s := &g.Subscriptions[i]

@@ -32,14 +32,6 @@ func configureGroup(t *testing.T, m *StateMachine, configs ...string) error {
 	return do(t, m, &IncrementalAlterConfigs{Resources: []ChangeConfigs{change}}).(*AlterConfigsResult).Resources[0].Err
 }
 
-func TestQueuesWaitForTheirLevel(t *testing.T) {
-	m := newMachine(t, nil)
-	_, _, err := m.Handle(time.Time{}, &AlterQueue{Name: "q"})
-	if configured := configureGroup(t, m, KeyDelays+"=true"); !errors.Is(err, ErrInvalidRequest) || !errors.Is(configured, ErrInvalidRequest) {
-		t.Errorf("create: %v; configure: %v", err, configured)
-	}
-}
-
 func TestQueueStarts(t *testing.T) {
 	m := newMachine(t, nil)
 	raiseLevel(t, m)
@@ -191,14 +183,12 @@ func TestQueuesTakeTheirDefaultsFromTheBroker(t *testing.T) {
 	}
 }
 
-func TestGuestsWaitForTheirLevel(t *testing.T) {
-	for level, restricts := range map[uint32]bool{uint32(GuestQueues) - 1: true, uint32(GuestQueues): false} {
+func TestOnlyANewSubscriptionBecomesAGuests(t *testing.T) {
+	for _, restricts := range []bool{true, false} {
 		m := newMachine(t, nil)
-		do(t, m, &RaiseLevel{Level: level})
 		mustCreate(t, m, CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: -1})
 		id := m.View().TopicByName("t").ID
-		do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Guest: true}}})
-		raiseLevel(t, m)
+		do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Guest: !restricts}}})
 		do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Guest: true, Reset: map[int32]record.Offset{0: 0}}}})
 		var exported bytes.Buffer
 		imported := m.reset()
@@ -207,7 +197,7 @@ func TestGuestsWaitForTheirLevel(t *testing.T) {
 		}
 		for _, v := range []*View{m.View(), imported.View()} {
 			if g := v.Group("q"); !g.Consumes(id) || g.Restricts(id) != restricts || v.TopicByID(id).Options.Delays != restricts {
-				t.Errorf("a queue that was created at level %d is %+v", level, g)
+				t.Errorf("a queue that was created as a guest (%t) is %+v", !restricts, g)
 			}
 		}
 	}

@@ -53,10 +53,7 @@ func validateDefaults(text string) error {
 
 // configsToStore returns what a topic stores if a user asks for some configs, and the rules of event stores turn
 // those into effective. The topic inherits the values that the rules have added or replaced.
-func (v *View) configsToStore(asked, effective map[string]string) map[string]string {
-	if !v.Supports(InheritedConfigs) {
-		return effective
-	}
+func configsToStore(asked, effective map[string]string) map[string]string {
 	stored, inherited, unruled := maps.Clone(asked), inheritedBy(asked), withInherited(asked)
 	ruled := false
 	for name, value := range effective {

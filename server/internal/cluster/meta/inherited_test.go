@@ -33,9 +33,7 @@ func TestEventStoresSurviveTopicManagers(t *testing.T) {
 	}
 	for how, manage := range managers {
 		m := newMachine(t, func(c *Config) { c.BrokerConfigs = map[string]string{KeyEventStoreTopics: "named"} })
-		do(t, m, &RaiseLevel{Level: 8})
-		mustCreate(t, m, topicWith("older", KeyEventStore, "true"))
-		do(t, m, &RaiseLevel{Level: NewestLevel})
+		mustCreate(t, m, topicWith("older", KeyEventStore, "true", KeyCleanupPolicy, "delete", KeyRetentionBytes, "-1", KeyRetentionMs, "-1"))
 		mustCreate(t, m, topicWith("declared", KeyEventStore, "true"), topicWith("named"), topicWith("tagged", KeyEventTags, "true"),
 			topicWith("migrated", "copy.defaults", `{"eventstore.enable":"false","retention.ms":"5"}`))
 		converted := do(t, m, &IncrementalAlterConfigs{
@@ -105,26 +103,5 @@ func TestInvalidDefaultsAreRejected(t *testing.T) {
 		if err := create(t, m, topicWith("t", "copy.defaults", defaults, KeyRetentionMs, "5"))[0].Err; !errors.Is(err, ErrInvalidConfig) {
 			t.Errorf("%s: %v", defaults, err)
 		}
-	}
-}
-
-// A node of an older release would ignore inherited values, and delete records by its own defaults.
-func TestNothingIsInheritedBelowLevel9(t *testing.T) {
-	m := newMachine(t, nil)
-	do(t, m, &RaiseLevel{Level: 8})
-	if err := create(t, m, topicWith("t", "copy.defaults", "{}"))[0].Err; !errors.Is(err, ErrInvalidConfig) {
-		t.Errorf("a topic with defaults: %v", err)
-	}
-	mustCreate(t, m, closedTopic("t", Setting{KeyEventStore, new("true")}))
-	topic := Resource{ResourceTopic, "t"}
-	if err := alter(t, m, topic, ConfigChange{Name: KeyEventStore, Operation: ConfigDelete}); !errors.Is(err, ErrPolicyViolation) {
-		t.Errorf("deleting %s: %v", KeyEventStore, err)
-	}
-	err := replace(t, m, topic)
-	if got, want := describedAs(m, "t", SourceTopic), "cleanup.policy=delete copy.source=old eventstore.enable=true retention.bytes=-1 retention.ms=-1"; err != nil || got != want {
-		t.Errorf("the topic sets %q, want %q: %v", got, want, err)
-	}
-	if stored := m.View().TopicByName("t"); len(stored.Configs) != 5 || len(m.View().DescribeTopic(stored, "copy.defaults")) > 0 {
-		t.Errorf("the topic stores %v, or describes its defaults", stored.Configs)
 	}
 }

@@ -7,9 +7,6 @@ import (
 
 // LeaderRacks returns the racks in which the leaders should be, or none if they may be anywhere.
 func (v *View) LeaderRacks() []string {
-	if !v.Supports(LeaderRacks) { // An earlier release may have stored it as a custom config.
-		return nil
-	}
 	return parseRacks(v.settings[allNodes][KeyLeaderRacks])
 }
 

@@ -1,21 +1,16 @@
 package meta
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"testing"
 )
 
 func TestLeaderRacks(t *testing.T) {
-	m, all := newMachine(t, nil), Resource{ResourceBroker, ""}
+	m := newMachine(t, nil)
 	for node, rack := range []string{"east", "west", "east"} {
 		do(t, m, &RegisterBroker{Broker: Broker{Node: int32(node + 1), Rack: rack, Listeners: []Listener{{"internal", "localhost", int32(9092 + node)}}}})
 	}
-	if err := alter(t, m, all, ConfigChange{KeyLeaderRacks, ConfigSet, new("east")}); !errors.Is(err, ErrInvalidConfig) {
-		t.Errorf("below its feature level: %v", err)
-	}
-	raiseAll(t, m)
 	for _, test := range []struct {
 		node, value, rejection string
 		want                   []int32

@@ -30,7 +30,7 @@ func (v *View) NodeCount() int {
 }
 
 func (m *StateMachine) replaceRegistry(r *ReplaceRegistry) ([][]byte, Response, error) {
-	if !m.view.Supports(NodeRegistry) || r.Registry == nil || r.Registry.Revision != m.view.registry.Revision+1 {
+	if r.Registry == nil || r.Registry.Revision != m.view.registry.Revision+1 {
 		return nil, nil, fmt.Errorf("the nodes have changed in the meantime: %w", ErrInvalidRequest)
 	}
 	return [][]byte{registryRecord(r.Registry)}, nil, nil

@@ -10,10 +10,7 @@ import (
 const schemasTopic = "_schemas"
 
 // HasSchemaRegistry reports whether the built-in schema registry is on.
-func (v *View) HasSchemaRegistry() bool { return v.Supports(SchemaRegistry) && v.WantsSchemaRegistry() }
-
-// WantsSchemaRegistry is HasSchemaRegistry without regard to the feature level.
-func (v *View) WantsSchemaRegistry() bool {
+func (v *View) HasSchemaRegistry() bool {
 	for _, level := range v.configSources() {
 		if value, ok := level.configs[KeySchemaRegistry]; ok {
 			on, _ := parseBool(value)

@@ -130,7 +130,6 @@ func TestCreateTopic(t *testing.T) {
 		"no value":        {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: []Setting{{Name: "retention.ms"}}}, 0, ErrInvalidConfig},
 		"config twice":    {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: set("retention.ms", "5", "retention.ms", "6")}, 0, ErrInvalidConfig},
 		"configs at odds": {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: set("min.compaction.lag.ms", "5", "max.compaction.lag.ms", "4")}, 0, ErrInvalidConfig},
-		"large message":   {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: set("max.message.bytes", "33554433")}, 0, ErrInvalidConfig},
 		"compacted store": {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: set("eventstore.enable", "true", "cleanup.policy", "compact")}, 0, ErrInvalidConfig},
 		"long config":     {CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: 1, Configs: set("leader.replication.throttled.replicas", strings.Repeat("x", 70_000))}, 0, ErrPolicyViolation},
 	}

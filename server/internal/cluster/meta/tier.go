@@ -27,7 +27,7 @@ type ClaimTier struct {
 func (*ClaimTier) isRequest() {}
 
 func (m *StateMachine) claimTier(r *ClaimTier) ([][]byte, Response, error) {
-	if m.view.tierID != "" || !m.view.Supports(Tiering) {
+	if m.view.tierID != "" {
 		return nil, nil, nil
 	}
 	return [][]byte{TierRecord(r.ID)}, nil, nil

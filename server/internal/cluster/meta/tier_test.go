@@ -11,7 +11,6 @@ const tiered = "remote.storage.enable true "
 func machineWithTier(t *testing.T) *StateMachine {
 	t.Helper()
 	m := newMachine(t, func(c *Config) { c.HasTier = true })
-	raiseAll(t, m)
 	return m
 }
 
@@ -48,18 +47,12 @@ func TestTieringChanges(t *testing.T) {
 }
 
 func TestTieringPreconditions(t *testing.T) {
-	held := newMachine(t, func(c *Config) { c.HasTier = true })
-	do(t, held, &RaiseLevel{Level: 5})
 	enable := ConfigChange{KeyRemoteStorage, ConfigSet, new(" TRUE")}
-	for want, m := range map[string]*StateMachine{"every node runs this release": held, "--tier": newestMachine(t, nil)} {
-		checkRejection(t, "create", create(t, m, topicWith("t", KeyRemoteStorage, "true"))[0].Err, want)
-		mustCreate(t, m, topicWith("t", KeyRemoteStorage, "false"))
-		checkRejection(t, "alter", alter(t, m, Resource{ResourceTopic, "t"}, enable), want)
-	}
-	if do(t, held, &ClaimTier{ID: "a"}); held.View().TierID() != "" {
-		t.Error("the tier was claimed at level 5")
-	}
-	m := machineWithTier(t)
+	m := newestMachine(t, nil)
+	checkRejection(t, "create", create(t, m, topicWith("t", KeyRemoteStorage, "true"))[0].Err, "--tier")
+	mustCreate(t, m, topicWith("t", KeyRemoteStorage, "false"))
+	checkRejection(t, "alter", alter(t, m, Resource{ResourceTopic, "t"}, enable), "--tier")
+	m = machineWithTier(t)
 	mustCreate(t, m, NewInternalTopic("__audit_log"))
 	checkRejection(t, "audit log", alter(t, m, Resource{ResourceTopic, "__audit_log"}, enable), "internal")
 }

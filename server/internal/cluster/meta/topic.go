@@ -21,7 +21,7 @@ type Topic struct {
 	Created    time.Time
 	Options    TopicOptions // effective values on this node, from Configs, broker configs and defaults
 	// Creator is the user who created the topic closed, and never changes. It is empty for other topics,
-	// and for those that were created without access control or below the level of TopicCreators.
+	// and for those that were created without access control or below feature level 8.
 	Creator access.Principal
 }
 

@@ -33,10 +33,6 @@ const (
 // and a node reads it as a whole. Larger values of that config are accepted, as in Kafka, where socket.request.max.bytes is a similar limit.
 const MaxMessageBytes = 63 << 20
 
-// SmallBatchBytes is the maximum size of a batch that every release supports. Until all nodes know LargeBatches, neither a batch nor
-// max.message.bytes may be larger: nodes with feature level 0 would use the default instead of such a value.
-const SmallBatchBytes = 32 << 20
-
 const (
 	maxLong        = "9223372036854775807"
 	maxRecordBytes = "2147483639" // Kafka's limit, and default, for a record

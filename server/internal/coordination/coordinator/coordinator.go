@@ -113,7 +113,6 @@ func (c *Coordinator) newMachine() *group.StateMachine {
 		options := &c.config.Metadata.View().Group(name).Options
 		return options.ConsumerSession, options.ConsumerHeartbeat
 	}
-	config.ReplicatesSilence = func() bool { return c.config.Supports(meta.MemberSilence) }
 	config.OffsetsInLogOrder = func() bool { return c.config.Supports(meta.OffsetsInLogOrder) }
 	config.DeletesPending = func() bool { return c.config.Supports(meta.DeletedPendingOffsets) }
 	config.ExpiryDate = func(time.Time) (int64, bool) {

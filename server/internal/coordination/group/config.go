@@ -30,8 +30,6 @@ type Config struct {
 	Timeouts func(group string) (session, heartbeat time.Duration)
 	// IsQueue reports whether a share group has the name. Default: false.
 	IsQueue func(group string) bool
-	// ReplicatesSilence reports whether all replicas know records that say for how long a member has been silent. Default: true.
-	ReplicatesSilence func() bool
 	// OffsetsInLogOrder reports whether the record that is being replayed belongs to a feature level
 	// at which the log's order, not a timestamp, decides between two commits. Default: true.
 	OffsetsInLogOrder func() bool
@@ -83,9 +81,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.IsQueue == nil {
 		c.IsQueue = func(string) bool { return false }
-	}
-	if c.ReplicatesSilence == nil {
-		c.ReplicatesSilence = func() bool { return true }
 	}
 	if c.OffsetsInLogOrder == nil {
 		c.OffsetsInLogOrder = func() bool { return true }

@@ -58,7 +58,7 @@ func (cr consumerRequest) continueSession(member *consumerMember) bool {
 		return false
 	}
 	// If no other member is heard either, the fault may be this coordinator's, and nobody waits for the partitions.
-	if cr.config.ReplicatesSilence() && cr.now.Sub(cr.group.lastHeartbeat) < cr.minSilenceStep() {
+	if cr.now.Sub(cr.group.lastHeartbeat) < cr.minSilenceStep() {
 		cr.withSilence(member, timers.silence)
 		cr.store()
 	}

@@ -79,35 +79,12 @@ func (m *StateMachine) commitPending(now time.Time, r *TransactionalCommit) (*Co
 		return result, nil
 	}
 	p := &pendingOffsets{transaction: r.Transaction, committedMs: m.config.Date(now), topics: accepted}
-	if e := m.groups[r.Group]; e != nil && !m.config.OffsetsInLogOrder() {
-		p.committedMs = e.dateAfterOthers(r.ProducerID, p)
-	}
 	entry := appendPendingRecord(nil, r.Group, r.ProducerID, p)
 	if len(entry) > m.config.MaxGroupBytes {
 		return nil, ErrGroupTooLarge
 	}
 	m.addRecords(entry)
 	return result, nil
-}
-
-// dateAfterOthers returns a timestamp for p that does not lose against the commits before it.
-// Replicas of releases before feature level 5 compare timestamps, and this coordinator's clock may
-// be behind the one that dated those commits.
-func (g *group) dateAfterOthers(producerID int64, p *pendingOffsets) int64 {
-	date := p.committedMs
-	for at := range p.all {
-		if o := g.offsets[at.topic][at.index]; o != nil {
-			date = max(date, o.committedMs)
-		}
-	}
-	for id, other := range g.pending {
-		if id == producerID {
-			date = max(date, other.committedMs)
-		} else {
-			date = max(date, other.committedMs+1) // With equal timestamps, the last to end would win.
-		}
-	}
-	return date
 }
 
 // endTransaction has the record written even if nothing is pending as far as this node knows: a commit may be under way.

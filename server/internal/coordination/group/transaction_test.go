@@ -33,7 +33,7 @@ func TestLaterOffsetWins(t *testing.T) {
 	} {
 		for _, tick := range []time.Duration{time.Second, 0, -300 * time.Millisecond} {
 			for _, inLogOrder := range []bool{true, false} {
-				if test.needsRule && !inLogOrder {
+				if !inLogOrder && (test.needsRule || tick <= 0) {
 					continue
 				}
 				t.Run(fmt.Sprint(test.steps, " ", tick, " ", inLogOrder), func(t *testing.T) {
@@ -49,6 +49,17 @@ func TestLaterOffsetWins(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestOldOffsetCommitsAreReplayedByTheirTimestamps(t *testing.T) {
+	m, now := New(Config{OffsetsInLogOrder: func() bool { return false }}), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for step := range strings.FieldsSeq("a0=1 a+ a0=2 a+") {
+		now = now.Add(-time.Second)
+		runOffsetStep(t, m, now, step)
+	}
+	if got := m.groups["g"].offsets["t"][0].offset; got != 1 {
+		t.Errorf("the offset is %d, want 1", got)
 	}
 }
 

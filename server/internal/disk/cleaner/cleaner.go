@@ -91,8 +91,6 @@ type Shard interface {
 	// ForgetSegment removes from the index what it knows of a segment.
 	ForgetSegment(segment int64) error
 
-	// CanRewrite reports whether all replicas know Rewrite and SetCompacted.
-	CanRewrite() bool
 	// Rewrite replaces stored runs by other batches.
 	Rewrite(ctx context.Context, r *Rewrite) error
 	// Compacted returns how far a partition is compacted.
@@ -104,8 +102,6 @@ type Shard interface {
 	// ReadRun returns the batches of a run until release.
 	ReadRun(run *index.Run) (batches []byte, release func(), err error)
 
-	// CanMoveEvents reports whether all replicas know Rewrite for topics with streams.
-	CanMoveEvents() bool
 	// ReadEventCommands returns the Commands for the Rewrite of a run of events, and how many bytes it has read for them.
 	ReadEventCommands(run *index.Run) (commands []byte, read int, err error)
 	// SummarizeEvents scans a sealed segment.

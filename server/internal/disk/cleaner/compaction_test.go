@@ -40,7 +40,6 @@ func TestCompaction(t *testing.T) {
 		{"before the minimum lag", compacted + " min.compaction.lag.ms=5000", twice, nil, untouched},
 		{"after the minimum lag", compacted + " min.compaction.lag.ms=500", twice, nil, once},
 		{"follower", compacted, twice, func(n *testNode) { n.shard.following = true }, untouched},
-		{"older nodes", compacted, twice, func(n *testNode) { n.shard.noRewrites = true }, untouched},
 		{"unknown time", compacted, twice, (*testNode).loseTime, untouched},
 		{"full disk", compacted, twice, func(n *testNode) { n.disk.fill() }, untouched},
 	} {

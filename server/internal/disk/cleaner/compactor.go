@@ -238,7 +238,7 @@ type writer struct {
 func (c *Compactor) writers() map[record.Shard]*writer {
 	writers := map[record.Shard]*writer{}
 	for _, s := range c.config.Shards() {
-		if generation, leading := s.Generation(); leading && s.CanRewrite() {
+		if generation, leading := s.Generation(); leading {
 			writers[s.ID()] = &writer{s, c, generation}
 		}
 	}

@@ -26,12 +26,11 @@ type fakeShard struct {
 	turn chan struct{} // held while an entry is on its way
 
 	// Tests set these fields while no pass runs.
-	following, restoring    bool
-	noRewrites, noEventMove bool
-	unapplied               bool                    // every segment has commands that are not applied
-	versionBytes            int64                   // of a partition's events in each segment
-	onRewrite               func(r *Rewrite) error  // replaces Rewrite
-	before, after           map[string]func() error // by method; each hook runs once
+	following, restoring bool
+	unapplied            bool                    // every segment has commands that are not applied
+	versionBytes         int64                   // of a partition's events in each segment
+	onRewrite            func(r *Rewrite) error  // replaces Rewrite
+	before, after        map[string]func() error // by method; each hook runs once
 
 	mu         sync.Mutex // guards the fields below
 	term       record.Term
@@ -225,12 +224,10 @@ func (s *fakeShard) BecomeFollower() {}
 
 // The methods of Shard.
 
+func (s *fakeShard) MaxTimestamp(record.Partition) int64 { return -1 }
+
 func (s *fakeShard) ID() record.Shard           { return s.id }
 func (s *fakeShard) Generation() (uint64, bool) { return 1, !s.following }
-func (s *fakeShard) CanRewrite() bool           { return !s.noRewrites }
-func (s *fakeShard) CanMoveEvents() bool        { return !s.noEventMove }
-func (s *fakeShard) CanLowerTimes() bool        { return false }
-
 func (s *fakeShard) ConfirmedView(context.Context) (*meta.View, error) {
 	if err := s.enter("ConfirmedView"); err != nil {
 		return nil, err

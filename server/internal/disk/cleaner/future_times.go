@@ -33,8 +33,6 @@ type Times interface {
 	// LatestRecord reads a local or cold run, and returns the greatest timestamp from an offset on, or -1.
 	LatestRecord(ctx context.Context, run *index.Run, from record.Offset) (offset record.Offset, timestamp int64, err error)
 
-	// CanLowerTimes reports whether all replicas know LowerTimes.
-	CanLowerTimes() bool
 	// WatchTimes makes the leader remember the greatest timestamp of the batches that it accepts from now on.
 	// All earlier batches are applied when it returns.
 	WatchTimes(ctx context.Context, generation uint64, partition record.Partition) error
@@ -92,7 +90,7 @@ func (c *Compactor) lowerTimes() {
 	for topic := range c.config.View().Topics() {
 		for i := range topic.Partitions {
 			w, partition := writers[topic.Partitions[i].Shard], topic.Partitions[i].Partition
-			if w == nil || !w.CanLowerTimes() {
+			if w == nil {
 				continue
 			}
 			horizon := c.config.Clock.Now().UnixMilli() + skewMs

@@ -54,7 +54,7 @@ func (g *gathering) earn(ingested int64) {
 // gather takes a turn, if one is due. It begins with the smallest runs, which gain most for each byte.
 func (c *Compactor) gather() {
 	g := &c.gathering
-	if time.Now().Before(g.nextTurn) || !c.config.View().Supports(meta.GatheredRuns) {
+	if time.Now().Before(g.nextTurn) {
 		return
 	}
 	g.earn(c.config.IngestedBytes())

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // runsPerEntry is how many of scatter's batches fill an entry of a testNode.
@@ -17,7 +16,6 @@ const runsPerEntry = segmentBytes / 8 / 200
 func withGathering(t *testing.T, name, configs string, test func(*testing.T, *testNode, testPartition)) {
 	t.Helper()
 	withNode(t, name, func(t *testing.T, n *testNode) {
-		n.submit(&meta.RaiseLevel{Level: uint32(meta.GatheredRuns)})
 		test(t, n, n.create("t", configs))
 	})
 }

@@ -64,7 +64,7 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 		c.liveReferences[segment] = reference
 		return false, nil
 	}
-	if c.keepsOriginals(segment, shards, rows) {
+	if c.keepsOriginals(segment, shards, rows, last.partition) {
 		return false, nil
 	}
 	awaiting := false

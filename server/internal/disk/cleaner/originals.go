@@ -4,20 +4,20 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
 // keepsOriginals reports whether a segment stays as a spare copy of gathered records. A cluster that loses
 // data loses the end of its logs, which must not take old records with it. So a segment that is too full
 // for relocation stays while copies of its records are in the newest two segments, unless space is needed.
-func (c *Cleaner) keepsOriginals(segment int64, shards []Shard, rows map[record.Shard][]index.SegmentPartition) bool {
+// The search begins at the partition first, which is likely to end it.
+func (c *Cleaner) keepsOriginals(segment int64, shards []Shard, rows map[record.Shard][]index.SegmentPartition, first record.Partition) bool {
 	view, active := c.config.View(), c.config.Log.Active()
-	if !view.Supports(meta.GatheredRuns) || c.config.Log.Pressure() >= log.DiskCrowded {
+	if c.config.Log.Pressure() >= log.DiskCrowded {
 		return false
 	}
 	bytes, hasNewCopies := int64(0), false
 	for _, s := range shards {
-		for _, p := range rows[s.ID()] {
+		for _, p := range startingAt(rows[s.ID()], func(p index.SegmentPartition) bool { return p.Partition == first }) {
 			topic, _ := view.Partition(p.Partition)
 			start, rewritten, _, err := s.LastLogStart(p.Partition)
 			if err != nil || start >= p.NextOffset || topic == nil || !isGathered(&topic.Options) {

@@ -223,7 +223,7 @@ func (r *relocation) findLive() (movable bool, err error) {
 			return false, err
 		}
 	}
-	return !slices.ContainsFunc(r.live, func(p livePartition) bool { return p.options == nil || p.hasStreams && !p.shard.CanMoveEvents() }), nil
+	return !slices.ContainsFunc(r.live, func(p livePartition) bool { return p.options == nil }), nil
 }
 
 // addLive counts a partition's bytes, and reports whether the sum is still small enough to move.

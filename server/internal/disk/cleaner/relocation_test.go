@@ -44,15 +44,12 @@ func TestRelocation(t *testing.T) {
 		{"two thirds on a crowded disk", "", 38_000, producers(0, 1e300, 80), true},
 		{"a recent segment", "", 1000, func(n *testNode) { n.compactor.config.RelocationDistance = 2 }, false},
 		{"follower", "", 1000, func(n *testNode) { n.shard.following = true }, false},
-		{"older nodes", "", 1000, func(n *testNode) { n.shard.noRewrites = true }, false},
 		{"full disk", "", 1000, func(n *testNode) { n.disk.fill() }, true},
 		{"a node has no room for copies", "", 1000, func(n *testNode) {
 			n.compactor.config.Pressure = func(context.Context) log.Pressure { return log.DiskExhausted }
 		}, false},
 		{"deleted topic", "", 1000, func(n *testNode) { n.delete("t") }, false},
 		{"events", events, 3000, nil, true},
-		{"events and older nodes", events, 3000, func(n *testNode) { n.shard.noEventMove = true }, false},
-		{"records and older nodes", "", 3000, func(n *testNode) { n.shard.noEventMove = true }, true},
 		{"versions count as live", events, 3000, func(n *testNode) { n.shard.versionBytes = 40_000 }, false},
 		// Copies must become twice as dense, although producers write into the same segments.
 		{"20 % beside slow producers", "", 12_000, producers(10e6, 1e300, 10), true},

@@ -9,9 +9,6 @@ import (
 
 // createTiered returns a partition whose deleteBefore looks like an upload to the cleaner.
 func (n *testNode) createTiered() testPartition {
-	if !n.controller.View().Supports(meta.Tiering) {
-		n.submit(&meta.RaiseLevel{Level: meta.NewestLevel})
-	}
 	n.submit(&meta.ClaimTier{ID: "tier"})
 	return n.create("tiered", "remote.storage.enable=true")
 }

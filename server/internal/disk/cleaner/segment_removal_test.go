@@ -128,6 +128,7 @@ func TestRemovalTakesSnapshotsOfAllShards(t *testing.T) {
 }
 
 func TestCheckOfMovedRecords(t *testing.T) {
+	const crowded = 80 // At this percentage of the disk, keepsOriginals adds no calls.
 	withNode(t, "a move during the check needs another snapshot", func(_ *testing.T, n *testNode) {
 		p := n.create("t", "")
 		segments := n.spread(p, 2, 1000)
@@ -154,6 +155,7 @@ func TestCheckOfMovedRecords(t *testing.T) {
 		segments := n.spread(p, 2, 1000)
 		n.snapshot()
 		p.move(p.runs()...)
+		n.disk.usedShare.Store(crowded)
 		for i, want := range []int{3, 2} { // the filler, the partition, and again after a search
 			clear(n.shard.calls)
 			if n.wantDead(segments[i], false); n.shard.calls["LastLogStart"] != want {
@@ -163,23 +165,26 @@ func TestCheckOfMovedRecords(t *testing.T) {
 		n.snapshot()
 		n.wantDead(segments[1], true)
 	})
-	withNode(t, "checks resume as partitions leave one by one", func(t *testing.T, n *testNode) {
-		var partitions []testPartition
-		for i := range 20 {
-			partitions = append(partitions, n.create(fmt.Sprint("t", i), ""))
-			partitions[i].write("a=1")
-		}
-		n.create("stays", "").write("a=1")
-		segment := n.roll()
-		for _, p := range partitions {
-			p.move(p.runs()...)
-			n.snapshot()
-			n.wantDead(segment, false)
-		}
-		if calls := n.shard.calls["LastLogStart"]; calls < len(partitions) || calls > 5*len(partitions) {
-			t.Errorf("%d calls for %d partitions", calls, len(partitions))
-		}
-	})
+	for used, most := range map[uint64]int{crowded: 5, 0: 5 + 2} {
+		withNode(t, fmt.Sprint("checks resume as partitions leave one by one, at ", used), func(t *testing.T, n *testNode) {
+			var partitions []testPartition
+			for i := range 20 {
+				partitions = append(partitions, n.create(fmt.Sprint("t", i), ""))
+				partitions[i].write("a=1")
+			}
+			n.create("stays", "").write("a=1")
+			segment := n.roll()
+			n.disk.usedShare.Store(used)
+			for _, p := range partitions {
+				p.move(p.runs()...)
+				n.snapshot()
+				n.wantDead(segment, false)
+			}
+			if calls := n.shard.calls["LastLogStart"]; calls < len(partitions) || calls > most*len(partitions) {
+				t.Errorf("%d calls for %d partitions", calls, len(partitions))
+			}
+		})
+	}
 }
 
 func TestDeletedTopics(t *testing.T) {

@@ -15,7 +15,6 @@ package diskspace
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -190,17 +189,12 @@ func (m *Monitor) refreshAll() {
 }
 
 func (m *Monitor) queryNode(ctx context.Context, node int32) {
-	space := nodeSpace{bytes: math.MaxInt64}
 	response, err := m.config.Replication.Call(ctx, node, kinds.CallDiskSpace, nil)
-	switch {
-	case errors.Is(err, replication.ErrUnreachable), ctx.Err() != nil:
+	if err != nil || ctx.Err() != nil || len(response) != 8 {
 		m.config.Logger.Debug("cannot read free disk space of node", "node", node, "error", err)
 		return
-	case err == nil && len(response) == 8: // else the node has feature level 0 and does not know this call
-		space.bytes = int64(binary.LittleEndian.Uint64(response))
 	}
-	space.at = time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.nodes[node] = space
+	m.nodes[node] = nodeSpace{bytes: int64(binary.LittleEndian.Uint64(response)), at: time.Now()}
 }

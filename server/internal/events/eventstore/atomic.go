@@ -70,8 +70,6 @@ func (s *Store) AppendAtomic(ctx context.Context, request *AtomicRequest) (resul
 		return result, fmt.Errorf("topic %q: %w", request.Topic, ErrOtherTopic)
 	case len(topic.Partitions) > 1:
 		return result, fmt.Errorf("topic %q has %d partitions: %w", request.Topic, len(topic.Partitions), ErrSeveralPartitions)
-	case !s.config.Cluster.Supports(ctx, meta.AtomicAppends):
-		return result, errOldNodes
 	case request.FailIf != nil && !topic.Options.Tags:
 		return result, fmt.Errorf("topic %q: %w", request.Topic, ErrNoTagIndex)
 	}

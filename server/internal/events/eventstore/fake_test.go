@@ -113,7 +113,7 @@ func (c *fakeCluster) Call(ctx context.Context, _ int32, kind uint8, request []b
 	return response, err
 }
 
-func (c *fakeCluster) Supports(context.Context, meta.Feature) bool { return false }
+func (c *fakeCluster) Supports(meta.Feature) bool { return false }
 
 func (c *fakeCluster) Topic(name string) (*meta.Topic, error) {
 	if c.topics[name] == nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/streams"
 )
@@ -102,14 +101,13 @@ type streamLookup struct {
 	limit  int
 }
 
-// listOnLeader looks up streams on the node that leads their partition. If that node runs a release
-// without the call, this node's replica responds instead, and may lack the newest appends.
+// listOnLeader looks up streams on the node that leads their partition.
 func (s *Store) listOnLeader(ctx context.Context, p Partition, lookup streamLookup) (found []index.Stream, err error) {
 	err = rpc.CallLeader(ctx, p, true, func(node int32) (err error) {
 		if node == s.config.Node {
 			found, err = s.listLocal(ctx, p, lookup)
-		} else if found, err = s.forwardList(ctx, node, p, lookup); errors.Is(err, transport.ErrNoCall) {
-			found, err = s.listReplica(p, lookup)
+		} else {
+			found, err = s.forwardList(ctx, node, p, lookup)
 		}
 		return err
 	})
@@ -121,10 +119,6 @@ func (s *Store) listLocal(ctx context.Context, p Partition, lookup streamLookup)
 	if err := p.VerifyLeadership(ctx); err != nil {
 		return nil, err
 	}
-	return s.listReplica(p, lookup)
-}
-
-func (s *Store) listReplica(p Partition, lookup streamLookup) ([]index.Stream, error) {
 	found, err := s.config.Index.Streams(p.ID(), lookup.prefix, lookup.after, lookup.limit)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)

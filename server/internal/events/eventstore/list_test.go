@@ -1,7 +1,6 @@
 package eventstore
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,9 +8,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/apierr"
-	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
@@ -96,18 +93,6 @@ func TestListErrors(t *testing.T) {
 			if _, err := s.List(t.Context(), &request); !errors.Is(err, want) {
 				t.Errorf("%+v: %v, want %v", request, err, want)
 			}
-		}
-	})
-}
-
-func TestListWithALeaderOfAnOlderRelease(t *testing.T) {
-	withCluster(t, func(t *testing.T, c *fakeCluster) {
-		c.handlers[kinds.CallListStreams] = func(context.Context, int32, []byte) ([]byte, error) {
-			return nil, &transport.RemoteError{Node: leader, Text: transport.ErrNoCall.Error()}
-		}
-		want := addStreams(t, c.stores[follower], "a", "b", "c")
-		if got, _ := listAll(t, c.stores[follower], ListRequest{Topic: "events", Limit: 2}); !maps.Equal(got, want) {
-			t.Errorf("got %v, want %v", got, want)
 		}
 	})
 }

@@ -172,17 +172,9 @@ func (s *Store) forwardRepartitioned(ctx context.Context, node int32, p Partitio
 	w := make(rpc.Writer, 0, len(batch)+3*binary.MaxVarintLen64)
 	w.Int(int64(p.ID()))
 	w.Timeout(ctx)
-	head := len(w)
 	w.Bool(noRetry)
 	w.Rest(batch)
-	_, err := rpc.CallNew(ctx, s.config.Transport, node, kinds.CallAppendRepartitioned, w)
-	if errors.Is(err, apierr.ErrUnsupported) {
-		// This call waits behind the leader's own misplaced batches, so two nodes that used it could block
-		// each other. The releases that lack the new call never use it for that.
-		w = w[:head]
-		w.Rest(batch)
-		_, err = rpc.CallNew(ctx, s.config.Transport, node, kinds.CallAppendRecords, w)
-	}
+	_, err := rpc.Call(ctx, s.config.Transport, node, kinds.CallAppendRepartitioned, w)
 	return err
 }
 

@@ -40,8 +40,7 @@ type Config struct {
 
 // A Cluster finds topics and partitions in this node's metadata. Its errors go to the client.
 type Cluster interface {
-	// Supports may wait for a moment, while a new cluster agrees on its feature level.
-	Supports(context.Context, meta.Feature) bool
+	Supports(meta.Feature) bool
 	Topic(name string) (*meta.Topic, error)
 	Partition(topic *meta.Topic, number int32) (Partition, error)
 	PartitionByID(id record.Partition) (Partition, error)
@@ -109,9 +108,6 @@ func New(config Config) *Store {
 	rpc.Handle(config.Transport, kinds.CallPartitionEnd, s.handleEnd)
 	return s
 }
-
-// errOldNodes rejects what needs a feature level that the cluster has not reached.
-var errOldNodes = fmt.Errorf("some nodes run an older release or have not joined yet; upgrade or start them first: %w", apierr.ErrUnsupported)
 
 // topic returns a topic that is an event store.
 func (s *Store) topic(name string) (*meta.Topic, error) {

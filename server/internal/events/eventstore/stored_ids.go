@@ -92,9 +92,7 @@ func (s *Store) withWholeStreams(ctx context.Context, p Partition, batch record.
 // confirmRetry compares the events that another node has taken for a retry with the stored ones, because a leader
 // without meta.ComparedRetries looks only at their ids.
 func (s *Store) confirmRetry(ctx context.Context, p Partition, batch record.Batch, expected []streams.Expectation, first record.Offset, written []index.Stream) error {
-	atOnce, cancel := context.WithTimeout(ctx, 0) // During an upgrade, waiting for the level would delay every retry.
-	defer cancel()
-	if s.config.Cluster.Supports(atOnce, meta.ComparedRetries) {
+	if s.config.Cluster.Supports(meta.ComparedRetries) {
 		return nil
 	}
 	sent, err := s.splitByStream(batch, expected)

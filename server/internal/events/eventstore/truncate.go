@@ -9,7 +9,6 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
@@ -45,9 +44,6 @@ func (s *Store) Truncate(ctx context.Context, request *TruncateRequest) (result 
 	p, err := s.locate(request.Topic, request.Key)
 	if err != nil {
 		return result, err
-	}
-	if !s.config.Cluster.Supports(ctx, meta.TruncatedStreams) {
-		return result, errOldNodes
 	}
 	err = rpc.CallLeader(ctx, p, request.Before != BeforeEnd, func(node int32) (err error) {
 		if node == s.config.Node {
@@ -129,11 +125,11 @@ func (s *Store) forwardTruncate(ctx context.Context, node int32, p Partition, re
 	w.Int(request.Before)
 	w.Bool(request.Erase)
 	w.Int(int64(request.Expected))
-	call, kind := rpc.Call, kinds.CallTruncateStream
+	kind := kinds.CallTruncateStream
 	if request.Announced {
-		call, kind = rpc.CallNew, kinds.CallMoveStreamStart
+		kind = kinds.CallMoveStreamStart
 	}
-	r, err := call(ctx, s.config.Transport, node, kind, w)
+	r, err := rpc.Call(ctx, s.config.Transport, node, kind, w)
 	if err != nil {
 		return TruncateResult{}, err
 	}

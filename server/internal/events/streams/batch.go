@@ -30,8 +30,6 @@ type Batch struct {
 	ConflictRecord int32
 	// IndexTags says that the topic has eventstore.tags. Set it before the first Add.
 	IndexTags bool
-	// IndexSources says that all replicas know meta.IndexedSources.
-	IndexSources bool
 	// NoRetry says that an error would lose the batch, so Check does without stored events that it cannot read.
 	// Call LoadDigests first.
 	NoRetry bool

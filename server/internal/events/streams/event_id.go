@@ -26,7 +26,7 @@ const (
 
 // An EventID is the first half of the SHA-256 of an event's id; zero when the record has none. Events of two sources may
 // have the same id, so the index keeps it with the source mixed in. Events from a conversion or from before
-// meta.IndexedSources have the plain one there, and their source is read from the record.
+// feature level 6 have the plain one there, and their source is read from the record.
 type EventID [16]byte
 
 func hashEventID(id []byte) EventID {

@@ -275,11 +275,7 @@ func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *
 		group := &batch.groups[r.group]
 		state := group.state
 		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.digest, proposal, batch.checksum, batch.exact}, completed)
-		id := r.id
-		if batch.IndexSources {
-			id = id.withSource(r.source)
-		}
-		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, id)
+		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, r.id.withSource(r.source))
 	}
 	commands = record.AppendCommand(commands, kinds.CommandVersions, sq.body)
 	if batch.IndexTags {

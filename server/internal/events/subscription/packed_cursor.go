@@ -20,8 +20,7 @@ const (
 	maxPackedBits = 60
 )
 
-// PackCursor returns a shorter spelling of a long cursor, and any other text as it is. Only nodes
-// that know meta.CursorForms can read it.
+// PackCursor returns a shorter spelling of a long cursor, and any other text as it is.
 func PackCursor(cursor string) string {
 	if len(cursor) <= maxPlainLength {
 		return cursor

@@ -63,7 +63,7 @@ func (p *Partition) MaxAppendBytes() int {
 // batch has the condition of a copy: the partition must have no records from that offset on.
 //
 //	request:  partition, timeout, batch
-//	response: first offset (earlier releases send none for CallAppendInternal)
+//	response: first offset
 func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *record.Builder, kind uint8, end record.Offset) (first record.Offset, err error) {
 	f := b.config.Pool.Get(builder.Bytes())
 	defer f.Release()
@@ -91,7 +91,7 @@ func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *reco
 		request.Int(int64(p.state.id))
 		request.Timeout(ctx)
 		request.Rest(f.Bytes())
-		r, err := rpc.CallNew(ctx, b.config.Replication, node, kind, request)
+		r, err := rpc.Call(ctx, b.config.Replication, node, kind, request)
 		if err == nil {
 			first = record.Offset(r.Int())
 		}

@@ -61,6 +61,7 @@ type Broker struct {
 	salvages      bool        // Recover has yet to drop the slices that the tier has lost.
 	serving       bool        // Start was called, and not Recover or Replay
 	started       atomic.Bool // Start has returned
+	cleans        atomic.Bool // set by startCleaning, which holds mu
 	tier          *tier.Tier
 	compactor     *cleaner.Compactor
 	scrubber      *cleaner.Scrubber
@@ -101,7 +102,6 @@ func New(config Config) (*Broker, error) {
 	b.shards.Store(new([]*shard))
 	b.clock = clock.New(clock.Config{
 		Node: config.Node, Nodes: config.Replication.Roster().Voters, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
-		AllAnswer: func() bool { return b.View().Level() > 0 },
 	})
 	b.cleaner = b.newCleaner()
 	b.compactor = cleaner.NewCompactor(b.compactorConfig())
@@ -150,11 +150,27 @@ func (b *Broker) Start() error {
 		b.clock.Start()
 	}
 	b.controller.Start()
-	b.cleaner.Start()
-	b.compactor.Start()
 	b.scrubber.Start()
 	b.started.Store(true)
+	b.startCleaning()
 	return b.tier.Start()
+}
+
+// startCleaning starts everything that rewrites or removes records, as soon as the metadata is at the floor.
+func (b *Broker) startCleaning() {
+	if b.cleans.Load() || !b.started.Load() || !b.View().IsAtFloor() {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed || b.cleans.Swap(true) {
+		return
+	}
+	b.cleaner.Start()
+	b.compactor.Start()
+	for _, s := range b.dataShards() {
+		s.eraser.Start()
+	}
 }
 
 // newStateMachine returns the state machine of a shard, never nil. A shard whose state cannot be read stops the node.
@@ -261,6 +277,7 @@ func (b *Broker) onMetadataChange() {
 		s.coordinator.OnMetadataChange()
 		s.raiseLevel()
 	}
+	b.startCleaning()
 	b.cleaner.OnMetadataChange()
 	b.signalChange()
 }

@@ -232,34 +232,6 @@ func TestCompactionFreesSegments(t *testing.T) {
 	})
 }
 
-// TestCompactionWaitsForAllNodes: as long as one node runs a release that does not know rewritten runs, there are none.
-func TestCompactionWaitsForAllNodes(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		old := int32(3)
-		c := newTestCluster(t, 3, func(c *testConfig) {
-			compacts(c)
-			c.settings.disableFeatures = c.node == old
-		})
-		c.create("t", 1, compactedTopic...)
-		m := newKeyValueModel(4)
-		for range 10 {
-			n := c.leader("t", 0)
-			m.write(t, n, n.partition("t", 0))
-		}
-		time.Sleep(5 * time.Second)
-		n := c.leader("t", 0)
-		if got := n.read(n.partition("t", 0), 0); len(got) != m.count {
-			t.Errorf("%d records before the upgrade, want %d", len(got), m.count)
-		}
-		upgraded := c.nodes[old]
-		old = 0
-		c.restart(upgraded)
-		c.awaitLevel()
-		n = c.compacted("t")
-		m.check(t, n, n.partition("t", 0), true)
-	})
-}
-
 // TestRetentionAfterCompaction: what compaction removed does not count for retention.bytes.
 func TestRetentionAfterCompaction(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

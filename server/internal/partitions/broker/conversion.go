@@ -123,9 +123,6 @@ func (s convertingShard) ReadAppendTimes(run *index.Run) (commands []byte, err e
 }
 
 func (s convertingShard) BeginConversion(ctx context.Context, partition record.Partition) error {
-	if !s.supports(meta.ConvertedTopics) { // The shard's level follows the metadata's in a moment.
-		return apierr.ErrNotLeader
-	}
 	// From now on the sequencer rejects batches that were checked as those of an ordinary topic, so
 	// none follows the command in the log.
 	s.broker.partitions.get(partition, s.shard).converted.Store(true)

@@ -183,46 +183,6 @@ func TestConversionIsRejectedWithItsCause(t *testing.T) {
 	}
 }
 
-func TestNoConversionBesideOlderNodes(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, func(c *testConfig) {
-			if c.node == 3 {
-				c.settings.missingLevels = meta.NewestLevel - 4
-			}
-		})
-		c.create("es", 1)
-		if err := c.nodes[1].Metadata().ConvertTopic(t.Context(), "es"); !errors.Is(err, meta.ErrPolicyViolation) || !strings.Contains(err.Error(), "older release") {
-			t.Errorf("got %v", err)
-		}
-	})
-}
-
-// The order services could not start on an ordinary topic before the upgrade is finished.
-func TestShopTopicsAreEventStoresUntilTheyCanBeConverted(t *testing.T) {
-	for _, older := range []bool{true, false} {
-		bubble.Test(t, func(t *testing.T) {
-			c := newTestCluster(t, 3, func(c *testConfig) {
-				c.settings.AutoCreate = true
-				if older && c.node == 3 {
-					c.settings.missingLevels = meta.NewestLevel - 4
-				}
-			})
-			n := c.nodes[1]
-			if _, err := n.Metadata().AutoCreate(t.Context(), "order-events"); err != nil {
-				t.Fatal(err)
-			}
-			c.create("order-commands", 3)
-			c.create("payment-events", 1, meta.KeyCleanupPolicy, "compact")
-			c.create("other-events", 1)
-			for name, want := range map[string]bool{"order-events": older, "order-commands": older, "payment-events": false, "other-events": false} {
-				if got := n.View().TopicByName(name).Options.EventStore; got != want {
-					t.Errorf("with an older node: %t, %s is an event store: %t", older, name, got)
-				}
-			}
-		})
-	}
-}
-
 // A transaction and a misplaced key may arrive between the check and the change of the metadata.
 func TestConversionWaitsForATransaction(t *testing.T) {
 	for _, commit := range []bool{true, false} {

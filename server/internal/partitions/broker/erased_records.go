@@ -62,7 +62,7 @@ func (p *Partition) checkRecordErasures(ctx context.Context) error {
 	switch b := p.state.shard.broker; {
 	case !p.topic.Options.EventStore:
 		return fmt.Errorf("topic %q: %w", p.topic.Name, apierr.ErrNotEventStore)
-	case !b.View().Supports(meta.ErasedRecords) && !b.Metadata().AwaitFeature(ctx, meta.ErasedRecords):
+	case !b.Metadata().AwaitFeature(ctx, meta.ErasedRecords):
 		return fmt.Errorf("erasing a single record has to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrUnsupported)
 	default:
 		return b.CheckQuorum()

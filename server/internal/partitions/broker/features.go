@@ -18,8 +18,8 @@ import (
 //   - The leader of each data shard then writes the level into its own shard, as the first thing of its leadership where
 //     that is still missing. All replicas switch to it at that entry.
 //
-// Whoever writes a new command asks shard.supports first; the state machine's new rules ask machine.supports, those of the
-// metadata View.Supports.
+// Code that writes a command above meta.FloorLevel asks shard.supports first; the state machine's new rules ask
+// machine.supports, those of the metadata View.Supports. The sequencer proposes nothing before the floor.
 
 // errLevelPending makes a client retry while a shard's level is following the metadata's.
 var errLevelPending = fmt.Errorf("the shard has not reached the cluster's feature level yet: %w", apierr.ErrLeaderNotAvailable)
@@ -31,6 +31,11 @@ func (s *shard) supports(f meta.Feature) bool { return s.machine.supports(f) }
 // supports reports whether the entry that is being applied belongs to a level with the feature. It is the same on all
 // replicas.
 func (m *shardStateMachine) supports(f meta.Feature) bool { return m.level.Load() >= uint32(f) }
+
+// canReachFloor reports whether the shard is at meta.FloorLevel, or its leader may raise it there.
+func (s *shard) canReachFloor() bool {
+	return max(s.machine.level.Load(), s.broker.controller.AgreedLevel()) >= meta.FloorLevel
+}
 
 // levelUpgradeItem returns the command that brings the shard to the agreed level, if it is not there yet.
 func (s *shard) levelUpgradeItem() (sequencerItem, bool) {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -8,12 +9,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
 
 // checkLevels checks the feature level of all shards on all running nodes.
@@ -25,11 +30,6 @@ func (c *testCluster) checkLevels(when string, want uint32) {
 		}
 		if got := n.levels(); slices.ContainsFunc(got, func(level uint32) bool { return level != want }) {
 			c.t.Errorf("%s, node %d: levels %d, wanted %d", when, id, got, want)
-		}
-		for _, s := range n.dataShards() {
-			if got := s.supports(meta.FeatureLevels); got != (want > 0) {
-				c.t.Errorf("%s, node %d: shard %d may use level 1: %t", when, id, s.id, got)
-			}
 		}
 	}
 }
@@ -88,21 +88,21 @@ func TestFeatureLevelIsFirst(t *testing.T) {
 	})
 }
 
-// TestFeatureLevelWaitsForAllNodes: as long as one node has feature level 0, or is down and may come back with one,
-// nothing is written that this release does not know.
+// TestFeatureLevelWaitsForAllNodes: as long as one node holds the floor, or is down and may come back with it,
+// the level stays there.
 func TestFeatureLevelWaitsForAllNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		old := map[int32]bool{1: true, 2: true, 3: true}
-		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old[c.node] })
+		old := map[int32]uint32{1: meta.FloorLevel, 2: meta.FloorLevel, 3: meta.FloorLevel}
+		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.HeldLevel = old[c.node] })
 		c.create("t", 1)
 		for id := range int32(3) {
 			n := c.nodes[id+1]
 			time.Sleep(10 * time.Second)
-			c.checkLevels(fmt.Sprintf("before the upgrade of node %d", n.id), 0)
+			c.checkLevels(fmt.Sprintf("before the upgrade of node %d", n.id), meta.FloorLevel)
 			n.stop()
-			old[n.id] = false
+			delete(old, n.id)
 			time.Sleep(10 * time.Second)
-			c.checkLevels(fmt.Sprintf("without node %d", n.id), 0)
+			c.checkLevels(fmt.Sprintf("without node %d", n.id), meta.FloorLevel)
 			n.start()
 			c.awaitReady()
 		}
@@ -113,15 +113,78 @@ func TestFeatureLevelWaitsForAllNodes(t *testing.T) {
 	})
 }
 
-// TestFeatureLevelFollowsLeadership: a shard whose leader was lost before it wrote the level gets it from the next one.
-func TestFeatureLevelFollowsLeadership(t *testing.T) {
+// clusterBesideOlderNode returns a new cluster whose node 3 reports a level below the floor. The nodes keep running
+// after they have refused it.
+func clusterBesideOlderNode(t *testing.T) *testCluster {
+	c := &testCluster{t: t, pipes: network.NewPipes(), nodes: map[int32]*testNode{}}
+	c.tune = func(config *testConfig) {
+		config.settings.HeldLevel = map[int32]uint32{3: meta.FloorLevel - 1}[config.node]
+	}
+	for id := range int32(3) {
+		c.nodes[id+1] = &testNode{cluster: c, id: id + 1, fs: vfs.NewMem(), dir: "data"}
+	}
+	for _, n := range c.nodes {
+		n.start()
+		t.Cleanup(n.stop)
+	}
+	for id, n := range c.nodes {
+		if err := <-n.fatal; !strings.Contains(err.Error(), "nodes [3] run a release before 0.7.0") {
+			t.Errorf("node %d exits with %v", id, err)
+		}
+	}
+	return c
+}
+
+func TestNothingIsWrittenBelowTheFloor(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		old := true
-		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old })
+		c := clusterBesideOlderNode(t)
+		leader, outcome := c.shardLeader(1), make(chan error, 1)
+		leader.shard(1).propose(layout.AppendLevel(nil, 1), func(err error) { outcome <- err })
+		for id, n := range c.nodes {
+			_, err := n.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}})
+			if !errors.Is(err, apierr.ErrNotController) || n.View().Version() > 0 {
+				t.Errorf("node %d has version %d of the metadata after creating a topic: %v", id, n.View().Version(), err)
+			}
+			if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "feature level 9") || n.cleans.Load() {
+				t.Errorf("node %d cleans (%t), or is ready: %v", id, n.cleans.Load(), err)
+			}
+		}
+		c.checkLevels("beside an older node", 0)
+		if len(outcome) > 0 {
+			t.Errorf("the proposal has not waited: %v", <-outcome)
+		}
+	})
+}
+
+func TestFloorDoesNotWaitForANodeThatIsDown(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := clusterBesideOlderNode(t)
 		for _, n := range c.nodes {
 			n.stop()
 		}
-		old = false
+		c.nodes[1].start()
+		c.nodes[2].start()
+		c.awaitReady()
+		c.create("t", 1)
+		n := c.leader("t", 0)
+		n.mustProduce(n.partition("t", 0), testBatch{values: []string{"a"}})
+		time.Sleep(5 * time.Second)
+		c.checkLevels("without node 3", meta.FloorLevel)
+		if !n.cleans.Load() {
+			t.Error("the cleaning has not started")
+		}
+	})
+}
+
+// TestFeatureLevelFollowsLeadership: a shard whose leader was lost before it wrote the level gets it from the next one.
+func TestFeatureLevelFollowsLeadership(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		held := meta.FloorLevel
+		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.HeldLevel = held })
+		for _, n := range c.nodes {
+			n.stop()
+		}
+		held = 0
 		for _, n := range c.nodes {
 			n.start()
 		}

@@ -22,7 +22,7 @@ const (
 
 // scatteredHistory returns a node with empty caches whose small topic fills several windows.
 func scatteredHistory(t *testing.T, configs ...string) *mixedHistory {
-	h := newMixedHistory(t, 0, 1, configs...)
+	h := newMixedHistory(t, 1, configs...)
 	for round := range scatteredRounds {
 		for i, p := range h.partitionsOf("es") {
 			value := fmt.Sprintf("%-*s", scatteredRunBytes, fmt.Sprintf("value-%d-%d.", i, round))

@@ -13,7 +13,7 @@ const largeEntryBytes = 200 << 10
 
 // largeEntries returns a node with empty caches, and a partition that has every third entry of its log.
 func largeEntries(t *testing.T, entries int) (*mixedHistory, *Partition) {
-	h := newMixedHistory(t, 0, 3)
+	h := newMixedHistory(t, 3)
 	for range entries {
 		for _, p := range h.partitionsOf("clicks") {
 			h.mustProduce(p, testBatch{values: []string{strings.Repeat("c", largeEntryBytes)}})

@@ -14,7 +14,7 @@ import (
 func TestGroupReadsABusyTopicOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rounds, topicBytes = 300, 300 * 12 * 4 << 10
-		h := newMixedHistory(t, 0, 12)
+		h := newMixedHistory(t, 12)
 		h.write(rounds)
 		want := h.fetchAll(h.partitionsOf("clicks"))
 		afterMember := func() {}
@@ -43,7 +43,7 @@ func TestGroupReadsABusyTopicOnce(t *testing.T) {
 func TestWideReadsStopIfTheKernelDropsThem(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rounds = 300
-		h := newMixedHistory(t, 0, 12)
+		h := newMixedHistory(t, 12)
 		h.write(rounds)
 		h.restart()
 		clicks := h.partitionsOf("clicks")
@@ -66,7 +66,7 @@ func TestWideReadsStopIfTheKernelDropsThem(t *testing.T) {
 func TestFirstMemberOfAGroupReadsWidely(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rounds = 300
-		h := newMixedHistory(t, 0, 12)
+		h := newMixedHistory(t, 12)
 		h.write(rounds)
 		wantWide := func(who string, want bool) {
 			t.Helper()
@@ -119,7 +119,7 @@ func TestFirstMemberOfAGroupReadsWidely(t *testing.T) {
 func TestGroupThatAppearsAfterTheFirstFetchReadsWidely(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rounds = 300
-		h := newMixedHistory(t, 0, 12)
+		h := newMixedHistory(t, 12)
 		h.write(rounds)
 		h.restart()
 		first := h.partitionsOf("clicks")[:1]
@@ -139,7 +139,7 @@ func TestGroupThatAppearsAfterTheFirstFetchReadsWidely(t *testing.T) {
 // The operator has asked to spare the disk, and a member would have to wait for the bytes of all others.
 func TestLimitedConsumersDoNotReadWidely(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := newMixedHistory(t, 0, 12)
+		h := newMixedHistory(t, 12)
 		h.write(300)
 		h.catchUp = "10000000"
 		h.restart()

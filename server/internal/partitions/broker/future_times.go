@@ -74,9 +74,6 @@ func (s *shard) LatestRecord(ctx context.Context, run *index.Run, from record.Of
 	return offset, timestamp, err
 }
 
-// CanLowerTimes implements cleaner.Times.
-func (s *shard) CanLowerTimes() bool { return s.supports(meta.TimeBounds) }
-
 // WatchTimes implements cleaner.Times.
 func (s *shard) WatchTimes(ctx context.Context, generation uint64, partition record.Partition) error {
 	return s.commitComposed(ctx, generation, partition, func(p *sequencePartition) []byte {

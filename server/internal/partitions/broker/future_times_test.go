@@ -194,25 +194,6 @@ func TestTimesAreLoweredUnderLoad(t *testing.T) {
 	})
 }
 
-// TestTimesAreLoweredAfterAnUpgrade has a node that could not apply the command.
-func TestTimesAreLoweredAfterAnUpgrade(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		old := true
-		d := newDatedTopic(t, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 }, "retention.ms 5000")
-		d.write(tenYears, "k", "future")
-		d.write(0, "k", "present")
-		d.trim(1)
-		time.Sleep(20 * time.Second)
-		d.times()
-		d.wantStart(1)
-		old = false
-		d.restart(d.nodes[2])
-		d.awaitLevel()
-		time.Sleep(5 * time.Second)
-		d.wantStart(2)
-	})
-}
-
 func TestCompactionPassesAFutureRecord(t *testing.T) {
 	for _, configs := range []string{
 		"min.compaction.lag.ms 20000 segment.ms 1000 min.cleanable.dirty.ratio 0",

@@ -6,23 +6,19 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
-// A small topic may take twice its bytes, and 1,500 reads for 22 MB. Half of its history is from the
-// release before gathering, and from another term.
+// A small topic may take twice its bytes, and 1,500 reads for 22 MB. Half of its history was not gathered
+// in time, and is from another term.
 func TestReplayOfASmallTopic(t *testing.T) {
 	for _, isEventStore := range []string{"false", "true"} {
 		bubble.Test(t, func(t *testing.T) {
 			const rounds = 1200
-			h := newMixedHistory(t, uint32(meta.GatheredRuns)-1, 4, "eventstore.enable", isEventStore)
+			h := newMixedHistory(t, 4, "eventstore.enable", isEventStore)
+			h.compactor.Close() // until the restart
 			h.write(rounds / 2)
 			time.Sleep(time.Minute)
-			if stats := h.CompactionStats(); stats.WrittenBytes > 0 {
-				t.Errorf("the node may still return to the previous release, but has gathered: %+v", stats)
-			}
-			h.level = 0
 			h.restart()
 			h.write(rounds / 2)
 			want := h.fetchAll(h.partitionsOf("es"))
@@ -55,7 +51,7 @@ func TestReplayOfASmallTopic(t *testing.T) {
 
 func TestReadUntilInATopicThatWasGatheredBeforeItsConversion(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := newMixedHistory(t, 0, 4)
+		h := newMixedHistory(t, 4)
 		h.write(10)
 		until := time.Now()
 		time.Sleep(time.Second)

@@ -16,7 +16,7 @@ import (
 func TestScatteredEventsShareTheReadOfTheirRun(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const events, streams = 400, 20
-		h := newMixedHistory(t, 0, 1)
+		h := newMixedHistory(t, 1)
 		h.cluster.create("tagged", 1, "eventstore.enable", "true", "eventstore.tags", "true")
 		for i := range events {
 			key := fmt.Append(nil, "s", i%streams)

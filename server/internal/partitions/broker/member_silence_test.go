@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 )
 
@@ -30,43 +29,36 @@ func TestSilenceOfAllIsNotPassedOn(t *testing.T) {
 }
 
 // TestSilenceOutlivesCoordinators: the coordinator changes every 20 s, and a session lasts 45 s. A member that is gone is removed all the
-// same, unless a node of the previous release could not apply that. One that pauses for less than a session stays.
+// same. One that pauses for less than a session stays.
 func TestSilenceOutlivesCoordinators(t *testing.T) {
-	for name, test := range map[string]struct {
-		missingLevels uint32
-		members       int
-	}{"upgraded": {0, 2}, "beside an old node": {meta.NewestLevel - uint32(meta.MemberSilence) + 1, 3}} {
-		t.Run(name, func(t *testing.T) {
-			bubble.Test(t, func(t *testing.T) {
-				c := newTestCluster(t, 3, func(c *testConfig) { c.settings.missingLevels = map[int32]uint32{3: test.missingLevels}[c.node] })
-				c.create("t", 4)
-				epochs := map[string]int32{}
-				beat := func(member string) error {
-					result, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: member, Epoch: epochs[member]})
-					if err == nil {
-						epochs[member] = result.Epoch
-					}
-					return err
-				}
-				for _, member := range []string{"gone", "pausing", "steady"} {
-					c.eventually("join", func() error { return beat(member) })
-				}
-				ticker := time.NewTicker(5 * time.Second)
-				defer ticker.Stop()
-				for seconds := 5; seconds <= 200; seconds += 5 {
-					if <-ticker.C; seconds%20 == 0 {
-						c.transferLeadership(c.coordinator("g"))
-					}
-					c.eventually("steady", func() error { return beat("steady") })
-					if seconds%40 == 0 {
-						c.eventually("pausing", func() error { return beat("pausing") })
-					}
-				}
-				described, err := callCoordinator[group.ConsumerDescription](c.coordinator("g"), "g", &group.ConsumerDescribe{Group: "g"})
-				if err != nil || len(described.Members) != test.members {
-					t.Errorf("%+v, want %d members: %v", described, test.members, err)
-				}
-			})
-		})
-	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		c.create("t", 4)
+		epochs := map[string]int32{}
+		beat := func(member string) error {
+			result, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: member, Epoch: epochs[member]})
+			if err == nil {
+				epochs[member] = result.Epoch
+			}
+			return err
+		}
+		for _, member := range []string{"gone", "pausing", "steady"} {
+			c.eventually("join", func() error { return beat(member) })
+		}
+		ticker := time.NewTicker(5 * time.Second)
+		defer ticker.Stop()
+		for seconds := 5; seconds <= 200; seconds += 5 {
+			if <-ticker.C; seconds%20 == 0 {
+				c.transferLeadership(c.coordinator("g"))
+			}
+			c.eventually("steady", func() error { return beat("steady") })
+			if seconds%40 == 0 {
+				c.eventually("pausing", func() error { return beat("pausing") })
+			}
+		}
+		described, err := callCoordinator[group.ConsumerDescription](c.coordinator("g"), "g", &group.ConsumerDescribe{Group: "g"})
+		if err != nil || len(described.Members) != 2 {
+			t.Errorf("%+v, want 2 members: %v", described, err)
+		}
+	})
 }

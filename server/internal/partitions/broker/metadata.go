@@ -18,12 +18,6 @@ func (b *Broker) Metadata() *controller.Controller { return b.controller }
 // View returns the cluster's metadata as this node knows it.
 func (b *Broker) View() *meta.View { return b.controller.View() }
 
-// MayOffer reports whether clients may be told of a feature: the cluster has it, or this node has just started and cannot know. Clients
-// remember what a node does not offer, while they send again what it cannot do yet.
-func (b *Broker) MayOffer(f meta.Feature) bool {
-	return b.View().Supports(f) || b.controller.NotFoundError(nil) != nil
-}
-
 // ConfirmMetadata returns nil once View has every change that was acknowledged before the call.
 func (b *Broker) ConfirmMetadata(ctx context.Context) error {
 	_, err := b.controller.ConfirmedView(ctx)

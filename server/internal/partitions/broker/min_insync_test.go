@@ -180,17 +180,22 @@ func (r *logRecorder) Handle(_ context.Context, entry slog.Record) error {
 	return nil
 }
 
-// A value that was set before all nodes know what it means is not enforced. Writes continue, with a warning, until it is set again.
+// A value that an older release has stored is not enforced. Writes continue, with a warning, until it is set again.
 func TestMinInsyncReplicasOfOlderReleases(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		old := true
-		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 })
+		c := newTestCluster(t, 3, nil)
 		c.create("t", 1, meta.KeyMinInsyncReplicas, "3")
-		c.nodes[2].stop()
-		old = false
-		c.nodes[2].start()
-		c.awaitReady()
-		c.awaitLevel()
+		for _, n := range c.nodes { // The mark is the last byte of the topic's row.
+			key := append([]byte{'t'}, n.View().TopicByName("t").ID[:]...)
+			row, _, err := n.index.Get(record.Metadata, key)
+			batch := n.index.NewBatch()
+			batch.Put(record.Metadata, key, row[:len(row)-1])
+			if err := errors.Join(err, batch.Commit()); err != nil {
+				t.Fatal(err)
+			}
+			batch.Close()
+			c.restart(n)
+		}
 		leader := c.leader("t", 0)
 		away := c.other(leader)
 		away.crash()

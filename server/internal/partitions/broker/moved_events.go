@@ -6,7 +6,6 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/disk/cleaner"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
@@ -15,9 +14,6 @@ import (
 // An entry stores what its batches lack: the events' versions, tags and append time. A rewrite that
 // moves events carries these as commands. Replicas do not apply them, since the index has them
 // already. They serve index rebuilds, and reads of a stream until a time.
-
-// CanMoveEvents implements cleaner.Shard.
-func (s *shard) CanMoveEvents() bool { return s.supports(meta.MovedEvents) }
 
 // ReadEventCommands implements cleaner.Shard.
 func (s *shard) ReadEventCommands(run *index.Run) (commands []byte, read int, err error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
 )
 
@@ -164,28 +163,6 @@ func TestOldestEventMovesAlone(t *testing.T) {
 		if got := n.history("s0"); len(got) != 3 {
 			t.Errorf("%d events", len(got))
 		}
-	})
-}
-
-// TestEventsWaitForAllNodes: a node of the previous release would take the time of the move for that of the append.
-func TestEventsWaitForAllNodes(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		missing := map[int32]uint32{3: meta.NewestLevel - uint32(meta.MovedEvents) + 1}
-		c := newTestCluster(t, 3, func(c *testConfig) {
-			relocates(c)
-			c.settings.missingLevels = missing[c.node]
-		})
-		c.createBusyAndQuiet()
-		c.appendBetweenFillers(0, 30)
-		newest := c.leader("es", 0).log.Active()
-		c.awaitRelocation()
-		if oldest := c.leader("es", 0).log.Segments()[0].Number; oldest != 1 {
-			t.Errorf("before the upgrade, the oldest segment is %d", oldest)
-		}
-		clear(missing)
-		c.restart(c.nodes[3])
-		c.awaitLevel()
-		c.awaitRemoval(1, newest)
 	})
 }
 

@@ -116,7 +116,7 @@ func TestReplacedRunsAreReported(t *testing.T) {
 		})
 	})
 	bubble.Test(t, func(t *testing.T) {
-		h := newMixedHistory(t, 0, 4, "retention.ms", "-1")
+		h := newMixedHistory(t, 4, "retention.ms", "-1")
 		check(t, h.partition("es", 0), func() {
 			h.write(40)
 			time.Sleep(time.Minute)

@@ -73,8 +73,6 @@ func (batch *ProduceBatch) checkPlacement() error {
 		return fmt.Errorf("topic %s has another id: %w", p.topic.Name, apierr.ErrUnknownTopicOrPartition)
 	case !p.topic.Options.Closed:
 		return errOpen
-	case !p.state.shard.supports(meta.PlacedBatches):
-		return errLevelPending
 	case at.Start < 0 || at.Start > at.End || at.End > base || base > record.MaxPlacedOffset:
 		return fmt.Errorf("placed batch at offset %d, after the end %d and the start %d: %w", base, at.End, at.Start, apierr.ErrInvalidRecord)
 	case batch.Batch.ProducerID() >= 0 || batch.Batch.IsTransactional() || batch.Conditional:

@@ -117,7 +117,7 @@ func TestPlacedBatchesSurviveTiering(t *testing.T) {
 func TestPlacedBatchesSurviveGathering(t *testing.T) {
 	for _, isEventStore := range []string{"false", "true"} {
 		bubble.Test(t, func(t *testing.T) {
-			h := newMixedHistory(t, 0, 1)
+			h := newMixedHistory(t, 1)
 			c := placer{testCluster: h.cluster}
 			c.create("t", 1, meta.KeyCopySource, "s", meta.KeyEventStore, isEventStore)
 			for range 600 {

@@ -9,7 +9,6 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
@@ -93,9 +92,6 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, openin
 	if err := p.state.checkIndexed(p.topic); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}
 	}
-	if p.topic.Options.Tags && !p.state.shard.supports(meta.AtomicAppends) {
-		return sequencerItem{}, &apierr.Rejection{Err: errLevelPending}
-	}
 	batchStreams, rejected := p.validateRecords(batch.Batch, now, reader)
 	if rejected != nil {
 		return sequencerItem{}, rejected
@@ -130,7 +126,6 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, openin
 	}
 	held := len(batch.Batch)
 	if batchStreams != nil {
-		batchStreams.IndexSources = p.state.shard.supports(meta.IndexedSources)
 		batchStreams.NoRetry = batch.NoAcks && p.topic.Options.Tiered
 		held += batchStreams.VersionBytes
 		if limit := p.state.shard.broker.config.Limits.MaxBatchBytes; held > limit {

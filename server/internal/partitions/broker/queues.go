@@ -7,7 +7,6 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/disk/cleaner"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/queues/delivery"
@@ -97,9 +96,6 @@ func (c CoordinatorShard) Generation() (uint64, error) {
 	}
 	return generation, nil
 }
-
-// Supports reports whether all replicas of the shard know a feature.
-func (c CoordinatorShard) Supports(f meta.Feature) bool { return c.shard.supports(f) }
 
 // VerifyLeadership returns nil if this node still led in a generation after the call began.
 func (c CoordinatorShard) VerifyLeadership(ctx context.Context, generation uint64) error {

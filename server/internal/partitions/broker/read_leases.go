@@ -97,7 +97,7 @@ func (s *shard) renewLease(ctx context.Context, node int32, term record.Term, le
 	request, reached := s.leaseRequest(term), time.Now()
 	for {
 		call, cancel := context.WithTimeout(ctx, leaseRenewal)
-		response, err := rpc.CallNew(call, s.broker.config.Replication, node, kinds.CallReadLease, request)
+		response, err := rpc.Call(call, s.broker.config.Replication, node, kinds.CallReadLease, request)
 		cancel()
 		lease.accepted.Store(err == nil && response.Bool())
 		if err == nil { // A follower that rejects the lease sends its consumers back by itself.

@@ -110,17 +110,16 @@ func (f meteredFile) load(offset, bytes int64, copied int) {
 type mixedHistory struct {
 	*testNode
 	disk    *meteredDisk
-	level   uint32   // at which the node is held from its next start; 0 for the newest
 	catchUp string   // the limit on consumers from its next start
 	keys    []string // one for each partition of "es"
 }
 
 const smallPartitions = 4
 
-func newMixedHistory(t *testing.T, level uint32, clickPartitions int32, configs ...string) *mixedHistory {
-	h := &mixedHistory{level: level, keys: make([]string, smallPartitions)}
+func newMixedHistory(t *testing.T, clickPartitions int32, configs ...string) *mixedHistory {
+	h := &mixedHistory{keys: make([]string, smallPartitions)}
 	c := newTestCluster(t, 1, func(c *testConfig) {
-		c.tail, c.settings.HeldLevel = 4<<10, h.level
+		c.tail = 4 << 10
 		if h.catchUp != "" {
 			c.settings.BrokerConfigs = map[string]string{meta.KeyFetchCatchUpRate: h.catchUp}
 		}
@@ -260,7 +259,8 @@ func (h *mixedHistory) wantCost(what string, most diskCost, read func()) {
 func TestScatteredRunsCostOneReadEach(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const rounds, clickBytes = 300, 300 * 4 << 10
-		h := newMixedHistory(t, 6, 12, "eventstore.enable", "true")
+		h := newMixedHistory(t, 12, "eventstore.enable", "true")
+		h.compactor.Close() // The runs must not be gathered.
 		h.write(rounds)
 
 		// A round's small records are neighbours, which lie in two pages at most.
@@ -283,7 +283,8 @@ func TestScatteredRunsCostOneReadEach(t *testing.T) {
 func TestLongFetchSharesReadsAmongPartitions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const partitions, rounds = 256, 2 * maxPlannedRuns / 256
-		h := newMixedHistory(t, 6, 1)
+		h := newMixedHistory(t, 1)
+		h.compactor.Close() // The runs must not be gathered.
 		h.cluster.create("wide", partitions)
 		for range rounds {
 			for some := range slices.Chunk(h.partitionsOf("wide"), 16) {
@@ -308,7 +309,7 @@ func TestLongFetchSharesReadsAmongPartitions(t *testing.T) {
 // Each byte of a batch is damaged in turn, also those that its checksum does not cover.
 func TestPlannedReadsServeNoDamage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		h := newMixedHistory(t, 0, 4)
+		h := newMixedHistory(t, 4)
 		h.write(3)
 		p := h.partition("es", 0)
 		runs, err := h.index.Runs(p.ID(), 0, 1, nil)

@@ -29,9 +29,7 @@ func (b *Broker) newEventStore() *eventstore.Store {
 // A replicaFinder implements eventstore.Cluster.
 type replicaFinder struct{ broker *Broker }
 
-func (f replicaFinder) Supports(ctx context.Context, feature meta.Feature) bool {
-	return f.broker.View().Supports(feature) || f.broker.controller.AwaitFeature(ctx, feature)
-}
+func (f replicaFinder) Supports(feature meta.Feature) bool { return f.broker.View().Supports(feature) }
 
 func (f replicaFinder) Topic(name string) (*meta.Topic, error) {
 	topic := f.broker.View().TopicByName(name)
@@ -106,9 +104,6 @@ func (r replica) checkApplied(ctx context.Context, condition *tags.Condition) er
 }
 
 func (r replica) Truncate(ctx context.Context, marker *frame.Frame, expected streams.Expected, t *layout.Truncation) (int64, error) {
-	if !r.state.shard.supports(meta.TruncatedStreams) {
-		return 0, errLevelPending
-	}
 	if marker == nil {
 		return 0, r.state.shard.proposeAndWait(ctx, t.Append(nil))
 	}

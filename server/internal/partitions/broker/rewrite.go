@@ -13,7 +13,6 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/disk/cleaner"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
 )
@@ -158,9 +157,6 @@ func (s *shard) Transactions(partition record.Partition, from, to record.Offset)
 func (s *shard) SetCompacted(ctx context.Context, partition record.Partition, c cleaner.Compacted) error {
 	return s.Commit(ctx, layout.AppendCompacted(nil, partition, &c))
 }
-
-// CanRewrite implements cleaner.Shard.
-func (s *shard) CanRewrite() bool { return s.supports(meta.RewrittenRuns) }
 
 // Rewrite implements cleaner.Shard.
 func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {

@@ -115,8 +115,10 @@ func (sq *sequencer) awaitWork() bool {
 				continue
 			}
 		case s.generation != sq.generation:
-			sq.startGeneration()
-			continue
+			if s.canReachFloor() { // Otherwise the items wait until raiseLevel adds one.
+				sq.startGeneration()
+				continue
+			}
 		case sq.nextItem < len(sq.items):
 			s.mu.Unlock()
 			return true
@@ -141,8 +143,8 @@ func (sq *sequencer) startGeneration() {
 	sq.producers.Clear()
 	sq.streams.Clear()
 	clear(sq.deferred)
-	if it, ok := s.levelUpgradeItem(); ok {
-		s.queue = slices.Insert(s.queue, 0, it)
+	if it, ok := s.levelUpgradeItem(); ok { // It goes first, so replicas apply nothing of this generation without it.
+		sq.items = slices.Insert(sq.items, sq.nextItem, it)
 	}
 }
 

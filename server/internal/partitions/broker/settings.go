@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/stela-db/stela/server/internal/cluster/meta"
@@ -46,21 +47,10 @@ type Settings struct {
 	HeldLevel uint32
 	// Tier says where tiered topics keep their old records.
 	Tier tier.Settings
-
-	disableFeatures bool   // in tests: this node has feature level 0
-	missingLevels   uint32 // in tests: it lacks so many of the newest levels
 }
 
 // featureLevel returns the newest feature level that this node knows and agrees to.
-func (s Settings) featureLevel() uint32 {
-	if s.disableFeatures {
-		return 0
-	}
-	if s.HeldLevel != 0 {
-		return s.HeldLevel
-	}
-	return meta.NewestLevel - s.missingLevels
-}
+func (s Settings) featureLevel() uint32 { return cmp.Or(s.HeldLevel, meta.NewestLevel) }
 
 func (s Settings) withDefaults() Settings {
 	if s.MaxInFlightBytes <= 0 {

@@ -137,7 +137,8 @@ func newShard(b *Broker, id record.Shard) *shard {
 	return s
 }
 
-// start loads what the index holds and starts the sequencer and the responder, until close.
+// start loads what the index holds and starts the sequencer and the responder, until close. The caller
+// holds the broker's mu.
 func (s *shard) start() error {
 	if err := s.machine.load(); err != nil {
 		return err
@@ -147,8 +148,10 @@ func (s *shard) start() error {
 		newSequencer(s).run()
 	})
 	s.running.Go(s.runResponder) // ends after the sequencer, when the last proposal is answered
-	if s.broker.serving {
+	if s.broker.cleans.Load() {
 		s.eraser.Start()
+	}
+	if s.broker.serving {
 		s.broker.tier.AddShard(s)
 	}
 	return nil

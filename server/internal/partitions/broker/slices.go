@@ -31,9 +31,6 @@ func (b *Broker) newTier() *tier.Tier {
 	})
 }
 
-// CanTier implements tier.Shard.
-func (s *shard) CanTier() bool { return s.supports(meta.Tiering) }
-
 // SetInTier implements tier.Shard.
 func (s *shard) SetInTier(ctx context.Context, generation uint64, partition record.Partition, inTier bool) error {
 	row, err := layout.ReadPartitionRow(s.broker.config.Index, s.id, partition)

@@ -12,7 +12,6 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/coordination/transaction"
@@ -35,13 +34,7 @@ func (s *shard) newTransactionCoordinator() *transaction.Coordinator {
 // Transactions returns the coordinator of a transactional id. If that is on another node, its requests fail with ErrNotCoordinator.
 func (b *Broker) Transactions(id string) (*transaction.Coordinator, error) {
 	s := b.groupShard(id)
-	switch {
-	case s == nil:
-		return nil, apierr.ErrCoordinatorNotAvailable
-	case !b.MayOffer(meta.Transactions):
-		return nil, fmt.Errorf("transactions, as long as a node of the previous release may be in the cluster: %w", apierr.ErrUnsupported)
-	case !s.supports(meta.Transactions):
-		// Its leader is about to write the level. FindCoordinator passes this error on, and aiokafka retries no other there.
+	if s == nil {
 		return nil, apierr.ErrCoordinatorNotAvailable
 	}
 	return s.transactions, nil

@@ -2,14 +2,12 @@ package broker
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/coordination/group"
 	"github.com/stela-db/stela/server/internal/coordination/transaction"
 	"github.com/stela-db/stela/server/internal/partitions/producers"
@@ -39,37 +37,32 @@ func TestTransactionalOffsetsSurviveSlowerClocks(t *testing.T) {
 		{"next coordinator is 300 ms behind", 3, 300 * time.Millisecond},
 		{"next coordinator is 900 ms behind", 3, 900 * time.Millisecond},
 	} {
-		for _, level := range []uint32{uint32(meta.OffsetsInLogOrder) - 1, meta.NewestLevel} {
-			t.Run(fmt.Sprint(test.name, " at level ", level), func(t *testing.T) {
-				bubble.Test(t, func(t *testing.T) {
-					var skew clocks
-					skew[1].Store(int64(test.ahead))
-					c := newTestCluster(t, test.nodes, func(config *testConfig) {
-						skew.tune(config)
-						config.settings.missingLevels = meta.NewestLevel - level
-					})
-					c.create("t", 1)
-					for c.leader("t", 0) != c.nodes[1] {
-						c.transferLeadership(c.leader("t", 0))
-					}
-					p := c.initTransactions("copy")
-					p.commitOffset("g", "t", 1)
-					p.end(true)
-					time.Sleep(10 * time.Millisecond)
-					if test.nodes == 1 {
-						skew[1].Store(0)
-					} else {
-						c.transferLeadership(c.nodes[1])
-					}
-					p.commitOffset("g", "t", 2)
-					p.end(true)
-					time.Sleep(time.Second)
-					if got := c.committed("g", "t"); got != 2 {
-						t.Errorf("the group is at offset %d, want 2", got)
-					}
-				})
+		t.Run(test.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var skew clocks
+				skew[1].Store(int64(test.ahead))
+				c := newTestCluster(t, test.nodes, skew.tune)
+				c.create("t", 1)
+				for c.leader("t", 0) != c.nodes[1] {
+					c.transferLeadership(c.leader("t", 0))
+				}
+				p := c.initTransactions("copy")
+				p.commitOffset("g", "t", 1)
+				p.end(true)
+				time.Sleep(10 * time.Millisecond)
+				if test.nodes == 1 {
+					skew[1].Store(0)
+				} else {
+					c.transferLeadership(c.nodes[1])
+				}
+				p.commitOffset("g", "t", 2)
+				p.end(true)
+				time.Sleep(time.Second)
+				if got := c.committed("g", "t"); got != 2 {
+					t.Errorf("the group is at offset %d, want 2", got)
+				}
 			})
-		}
+		})
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 )
 
@@ -37,11 +36,7 @@ func (p *Partition) checkHeader(batch record.Batch) error {
 
 // MaxBatchBytes returns the largest batch that the partition takes.
 func (p *Partition) MaxBatchBytes() int {
-	limit := min(int(p.topic.Options.MaxMessageBytes), p.state.shard.broker.config.Limits.MaxBatchBytes)
-	if limit > meta.SmallBatchBytes && !p.state.shard.broker.View().Supports(meta.LargeBatches) {
-		return meta.SmallBatchBytes
-	}
-	return limit
+	return min(int(p.topic.Options.MaxMessageBytes), p.state.shard.broker.config.Limits.MaxBatchBytes)
 }
 
 // validateRecords checks that a batch's records are what its header says, and what the topic requires of times and keys.

@@ -187,7 +187,7 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(min(count, company-d.Records))-1))
 	d.Records += s.size()
 	d.Full = d.Records == company
-	if s.lease = (lease{holder: r.Holder, durable: st.Extended && st.options.Renew && !r.Session}); company == 1 {
+	if s.lease = (lease{holder: r.Holder, durable: st.options.Renew && !r.Session}); company == 1 {
 		st.isolate(s, r, d)
 	}
 	n := len(d.Ranges)

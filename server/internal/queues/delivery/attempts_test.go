@@ -30,7 +30,6 @@ func TestCrashBesideOtherJobsIsExcused(t *testing.T) {
 		deliveries   int
 	}{{false, false, 3}, {false, true, 4}, {true, false, 3 + maxExcuses}} {
 		p := newPartition(t)
-		p.extended = true
 		p.append(plain(1)...)
 		got := 0
 		for ; p.use().Status(p.end).Backlog > 0 && got < 20; got++ {
@@ -66,7 +65,7 @@ func TestOrderlyCloseCountsForEveryRecord(t *testing.T) {
 
 func TestLastAttemptThatMayBeFetchedAheadIsRepeated(t *testing.T) {
 	p := newPartition(t)
-	p.extended, p.options.DeadLetterTopic = true, "dlq.t"
+	p.options.DeadLetterTopic = "dlq.t"
 	p.append(plain(1)...)
 	const most = 3 + maxExcuses
 	for i := range int32(most) {
@@ -123,41 +122,36 @@ func TestReportedCrashesAreBounded(t *testing.T) {
 	p.expect(1, 10)
 }
 
-func TestNotesAndLocksAreStoredFromTheirLevelOn(t *testing.T) {
-	for _, extended := range []bool{false, true} {
-		p := newPartition(t)
-		p.extended, p.options.DeadLetterTopic = extended, "dlq.t"
-		p.append(plain(3)...)
-		p.expect(1, 10, Range{0, 2, 1})
-		p.use().AcknowledgeWith(1, Ack{0, 0, Reject}, Note{Reason: "why"})
-		p.use().AcknowledgeWith(1, Ack{1, 1, Unsent}, Note{Delay: time.Hour})
-		if bytes.Contains(p.commit(), []byte("why")) {
-			t.Errorf("extended is %v, and the rows are %q", extended, p.rows)
-		}
-		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, "why"}}) {
-			t.Errorf("dead: %v", got)
-		}
-		if p.failOver(); !extended {
-			p.expect(2, 10, Range{1, 2, 1})
-			continue
-		}
-		p.expect(2, 10)
-		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, ""}}) {
-			t.Errorf("dead: %v", got)
-		}
-		// A restore ends the locks.
-		if err := Repair(testID, p.scan, meta.Start{Epoch: 1}, p.end, p.write); err != nil {
-			t.Fatal(err)
-		}
-		p.failOver()
-		p.expect(2, 10, Range{2, 2, 1})
+func TestNotesAndLocksAreStored(t *testing.T) {
+	p := newPartition(t)
+	p.options.DeadLetterTopic = "dlq.t"
+	p.append(plain(3)...)
+	p.expect(1, 10, Range{0, 2, 1})
+	p.use().AcknowledgeWith(1, Ack{0, 0, Reject}, Note{Reason: "why"})
+	p.use().AcknowledgeWith(1, Ack{1, 1, Unsent}, Note{Delay: time.Hour})
+	if bytes.Contains(p.commit(), []byte("why")) {
+		t.Errorf("the rows are %q", p.rows)
 	}
+	if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, "why"}}) {
+		t.Errorf("dead: %v", got)
+	}
+	p.failOver()
+	p.expect(2, 10)
+	if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, ""}}) {
+		t.Errorf("dead: %v", got)
+	}
+	// A restore ends the locks.
+	if err := Repair(testID, p.scan, meta.Start{Epoch: 1}, p.end, p.write); err != nil {
+		t.Fatal(err)
+	}
+	p.failOver()
+	p.expect(2, 10, Range{2, 2, 1})
 }
 
 func TestRedrivenRecordsWaitForAnInheritedLock(t *testing.T) {
 	for _, redriven := range []record.Offset{1, 2, 3} {
 		p := newPartition(t)
-		p.extended, p.options.KeyOrder = true, true
+		p.options.KeyOrder = true
 		p.append(slices.Repeat([]record.Record{{Key: []byte("k"), Value: []byte("v")}}, 5)...)
 		for offset := range redriven {
 			p.expect(1, 10, Range{offset, offset, 1})

@@ -22,7 +22,7 @@ const (
 // cancelledRow is the value of the row for an element of State.ahead.
 const cancelledRow = "\x00"
 
-// Cancel settles a record that waits. The state must be Extended. A record beyond the cursor is
+// Cancel settles a record that waits. A record beyond the cursor is
 // only noted, so the length of the backlog does not matter.
 func (st *State) Cancel(log Log, offset record.Offset) (Cancellation, error) {
 	i, noted := slices.BinarySearch(st.ahead, offset)

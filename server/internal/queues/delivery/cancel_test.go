@@ -24,7 +24,7 @@ func TestEveryOffsetIsCountedOnce(t *testing.T) {
 		steps := []func(){l.produce, l.work, l.cancel, l.cancel, l.remove, l.failOver}
 		for range 300 {
 			steps[l.random.IntN(len(steps))]()
-			l.use().Extended = true
+			l.use()
 			l.commit()
 			s, listed := l.state.Status(l.end), int64(0)
 			for _, u := range l.state.List(0, l.end, MaxPending) {
@@ -92,7 +92,7 @@ func (l *ledger) remove() {
 func TestRepairForgetsLostCancellations(t *testing.T) {
 	p := newPartition(t)
 	p.append(plain(5)...)
-	p.use().Extended = true
+	p.use()
 	p.state.Cancel(p, 1)
 	p.state.Cancel(p, 3)
 	p.commit()
@@ -101,15 +101,4 @@ func TestRepairForgetsLostCancellations(t *testing.T) {
 	}
 	p.failOver()
 	p.expect(1, 10, Range{0, 0, 1}, Range{2, 4, 1})
-}
-
-func TestNewTotalsWaitForTheirLevel(t *testing.T) {
-	p := newPartition(t)
-	p.append(record.Record{}, plain(1)[0])
-	p.expect(1, 10, Range{1, 1, 1})
-	p.state.Extended = false
-	p.commit()
-	if p.failOver(); p.state.totals.Removed != 0 || p.state.cursor != 2 {
-		t.Errorf("the rows have %+v and the cursor %d", p.state.totals, p.state.cursor)
-	}
 }

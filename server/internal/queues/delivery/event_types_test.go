@@ -12,7 +12,6 @@ func TestOtherEventTypesArePassedOver(t *testing.T) {
 	}
 	p := newPartition(t)
 	p.options.EventTypes = "shipped, paid"
-	p.extended = true
 	p.append(typed("paid"), typed("placed"), typed("stela.stream.truncated"), plain(1)[0], typed("paid.late"))
 	for range 2 {
 		p.failOver()

@@ -23,8 +23,6 @@ type partition struct {
 	now     Now
 	options meta.GroupOptions
 	state   *State
-
-	extended bool
 }
 
 var testID = ID{Partition: 7, Group: "q"}
@@ -118,7 +116,6 @@ func (p *partition) failOver() {
 
 // use returns the state after bringing it up to date.
 func (p *partition) use() *State {
-	p.state.Extended = p.state.Extended || p.extended
 	p.state.Advance(p.now, new(p.options), p.start)
 	return p.state
 }

@@ -42,7 +42,7 @@ func TestAgainstModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &model{partition: newPartition(t), random: rand.New(rand.NewPCG(seed, 0))}
 			m.options.KeyOrder, m.options.Delays, m.options.Backoff = seed&1 != 0, seed&2 != 0, time.Duration(seed&4)*50*time.Millisecond
-			if m.extended = seed&16 != 0; seed&8 != 0 {
+			if seed&8 != 0 {
 				m.options.DeadLetterTopic = "dlq.t"
 			}
 			steps := []func(){m.produce, m.receive, m.receive, m.answer, m.answer, m.answer, m.wait, m.bury, m.revive, m.elect}
@@ -198,8 +198,6 @@ func (m *model) elect() {
 	m.failOver()
 	for i := range m.records {
 		r := &m.records[i]
-		if r.inherited, r.exposed = true, false; !m.extended {
-			r.holder, r.suspect, r.excuses = 0, false, 0
-		}
+		r.inherited, r.exposed = true, false
 	}
 }

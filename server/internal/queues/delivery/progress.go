@@ -48,8 +48,7 @@ func CheckProgress(p *record.Progress) error {
 	return nil
 }
 
-// Adopt replaces the deliveries by a checked progress, as far as it lies before the partition's end. The
-// state must be Extended.
+// Adopt replaces the deliveries by a checked progress, as far as it lies before the partition's end.
 func (st *State) Adopt(p *record.Progress, end record.Offset) {
 	st.forgetDeliveries()
 	st.cursor, st.changed, st.wake = min(p.Cursor, end), true, true

@@ -59,7 +59,7 @@ func (st *State) takeChanges() []byte {
 	if st.epoch != 0 {
 		header = appendNumbers(header, int64(st.epoch), int64(st.counts[dead]), int64(st.cursor))
 		header = appendNumbers(header, st.totals.Accepted, st.totals.Retried, st.totals.Failed, st.totals.Expired)
-		if st.Extended && st.totals.Removed+st.totals.Cancelled+st.totals.Skipped > 0 {
+		if st.totals.Removed+st.totals.Cancelled+st.totals.Skipped > 0 {
 			header = appendNumbers(header, st.totals.Removed, st.totals.Cancelled)
 			if st.totals.Skipped > 0 {
 				header = appendNumbers(header, st.totals.Skipped)
@@ -92,7 +92,7 @@ func (st *State) appendExtension(value []byte, s *span) []byte {
 	if s.phase == locked && s.durable {
 		holder, until = int64(s.holder), st.now.Date+s.rank-st.now.Uptime
 	}
-	if !st.Extended || holder == 0 && !s.suspect && !s.postponed && s.excuses == 0 {
+	if holder == 0 && !s.suspect && !s.postponed && s.excuses == 0 {
 		return value
 	}
 	value = rows.AppendBool(rows.AppendBool(value, s.suspect), s.postponed)
@@ -179,7 +179,7 @@ func Load(id ID, scan Scanner) (*State, error) {
 		d := rows.NewDecoder("queue row", value)
 		st.epoch, _, st.cursor = d.Uint(), d.Uint(), readOffset(&d)
 		st.totals = Totals{Accepted: int64(d.Uint()), Retried: int64(d.Uint()), Failed: int64(d.Uint()), Expired: int64(d.Uint())}
-		if st.Extended = len(d.Remaining()) > 0; st.Extended {
+		if len(d.Remaining()) > 0 {
 			st.totals.Removed, st.totals.Cancelled = int64(d.Uint()), int64(d.Uint())
 		}
 		if len(d.Remaining()) > 0 {

@@ -33,10 +33,6 @@ type Totals struct {
 
 // A State is the delivery state of one queue in one partition.
 type State struct {
-	// Extended says that the shard has reached meta.QueueOutcomes. Until then, commands must keep to
-	// the fields that every release reads.
-	Extended bool
-
 	id     ID
 	epoch  uint64 // of the meta.Start that it began with; 0 once the queue is deleted
 	cursor record.Offset

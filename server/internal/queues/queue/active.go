@@ -166,7 +166,6 @@ func isKept(view *meta.View, id delivery.ID, epoch uint64) bool {
 // advance brings a state up to date. It reads the metadata and the partition's end during the turn,
 // so that neither ever goes back for this state.
 func (s *Service) advance(a *active) (err error) {
-	a.state.Extended = a.leadership.shard.Supports(meta.QueueOutcomes)
 	var start meta.Start
 	view := s.broker.View()
 	if start, a.options = subscriptionOf(view, a.id); start.Epoch != a.state.Epoch() && !isKept(view, a.id, a.state.Epoch()) {

@@ -31,8 +31,8 @@ type shardHandler func(ctx context.Context, l *leadership, request *rpc.Reader, 
 func (s *Service) handleCalls() {
 	s.handlers = map[uint8]shardHandler{
 		kinds.CallQueueReceiveBusy: s.handleReceive, kinds.CallQueueNotes: s.handleNotes, kinds.CallQueueSurvey: s.handleSurvey,
-		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus(firstNumbers),
-		kinds.CallQueueLocate: s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
+		kinds.CallQueueAcknowledge: s.handleAcknowledge,
+		kinds.CallQueueLocate:      s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
 		kinds.CallQueueReport: s.handleStatus(reportNumbers), kinds.CallQueueCensus: s.handleStatus(allNumbers),
 		kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
 		kinds.CallQueueProgress: s.handleProgress, kinds.CallQueueAdopt: s.handleAdopt,

@@ -68,9 +68,6 @@ func (s *Service) checkCreator(by Caller, d *Declaration, asksMore bool) error {
 			f.need(access.AlterConfigs, topicNamed(t.Name), meta.KeyHoldRetention+"=false (lets waiting jobs expire)")
 		}
 	}
-	if d.isOn(meta.KeyDelays) && !d.Before.Options.Delays && !view.Supports(meta.GuestQueues) { // Every queue restricts its topics.
-		f.need(access.AlterConfigs, group, meta.KeyDelays+"=false (runs delayed jobs at once)")
-	}
 	return f.err(d.Name)
 }
 

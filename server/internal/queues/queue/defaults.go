@@ -86,7 +86,7 @@ func (s *Service) AddDefaults(by Caller, d *Declaration) (choseTopic bool, err e
 	// A topic that removes nothing may get a retention later, so the queue does without the hold only if it has to.
 	needsHold := slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.RemovesRecords() })
 	isBarred := slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return !s.mayHold(by, t) })
-	if (needsHold || !isBarred) && view.Supports(meta.QueueOutcomes) {
+	if needsHold || !isBarred {
 		defaults[meta.KeyHoldRetention] = "true"
 	}
 	for name, value := range defaults {
@@ -97,7 +97,7 @@ func (s *Service) AddDefaults(by Caller, d *Declaration) (choseTopic bool, err e
 	if choseTopic = d.isOpen(meta.KeyDeadLetterTopic); choseTopic {
 		// A copy would outlive an erasure or a tombstone, and such topics take none back in a redrive.
 		copies := !slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.EventStore || t.Options.Compact })
-		if copies && d.isOpen(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable) && view.Supports(meta.SelectiveCopies) {
+		if copies && d.isOpen(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable) {
 			d.Configs[meta.KeyCopyErasable] = new("false") // Such a topic may be added or converted later.
 		}
 		d.SetDeadLetters(view.DefaultDeadLetterTopic(d.Name), copies)

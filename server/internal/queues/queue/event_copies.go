@@ -12,7 +12,7 @@ import (
 // on never include events.
 func (d *Declaration) NoteCopiesOfEvents(view *meta.View) {
 	hasEvents := slices.ContainsFunc(slices.Concat(d.Topics, view.TopicsOf(d.Before)), func(t *meta.Topic) bool { return t.Options.EventStore })
-	if !hasEvents || !view.Supports(meta.SelectiveCopies) {
+	if !hasEvents {
 		return
 	}
 	asks := func(name string) bool { return d.Configs[name] != nil && strings.EqualFold(d.Value(name), "true") }

@@ -175,9 +175,6 @@ func (s *Service) handleList(ctx context.Context, _ *leadership, r *rpc.Reader, 
 //	result: delivery.Cancellation
 func (s *Service) Cancel(ctx context.Context, name string, p *broker.Partition, offset record.Offset) error {
 	g, err := s.findWithLetters(name, p.Topic())
-	if err == nil {
-		err = s.checkCancellations(ctx)
-	}
 	if err == nil && !g.Consumes(p.Topic().ID) {
 		_, err = s.openLetters(ctx, g)
 	}
@@ -203,17 +200,7 @@ func (s *Service) Cancel(ctx context.Context, name string, p *broker.Partition, 
 	return ErrNotWaiting
 }
 
-func (s *Service) checkCancellations(ctx context.Context) error {
-	if s.broker.View().Supports(meta.QueueOutcomes) || s.broker.Metadata().AwaitFeature(ctx, meta.QueueOutcomes) {
-		return nil
-	}
-	return fmt.Errorf("changes to single messages have to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrUnsupported)
-}
-
 func (s *Service) handleCancel(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
-	if !l.shard.Supports(meta.QueueOutcomes) {
-		return fmt.Errorf("the shard has not reached the cluster's feature level: %w", apierr.ErrLeaderNotAvailable)
-	}
 	return s.changeEach(ctx, l, r, func(a *active, log delivery.Log, offset record.Offset) error {
 		result, err := a.state.Cancel(log, offset)
 		w.Int(int64(result))

@@ -64,9 +64,6 @@ func (s *Service) CheckName(ctx context.Context, name string) error {
 	if err := meta.CheckGroupName(name); err != nil {
 		return err
 	}
-	if err := s.checkLevel(ctx); err != nil {
-		return err
-	}
 	_, err := s.Members(ctx, name)
 	return err
 }

@@ -177,9 +177,6 @@ func coordinatorError(err error) error {
 
 // coordinate returns the leadership of a queue's coordinator, if that is this node.
 func (s *Service) coordinate(ctx context.Context, name string) (*leadership, error) {
-	if err := s.checkLevel(ctx); err != nil {
-		return nil, err
-	}
 	shard, err := s.broker.CoordinatorShardOf(name)
 	if err != nil {
 		return nil, err

@@ -13,17 +13,15 @@ import (
 func TestWhichNotesAreInvalid(t *testing.T) {
 	topic := &meta.TopicOptions{Delete: true, RetentionMs: time.Hour.Milliseconds()}
 	for name, c := range map[string]struct {
-		note         delivery.Note
-		holds, mixed bool
-		want         error
+		note  delivery.Note
+		holds bool
+		want  error
 	}{
-		"none during an upgrade":  {mixed: true},
-		"error during an upgrade": {note: delivery.Note{Reason: "why"}, mixed: true, want: apierr.ErrInvalidRequest},
-		"beyond retention":        {note: delivery.Note{Delay: 2 * time.Hour}, want: apierr.ErrInvalidRequest},
-		"beyond held retention":   {note: delivery.Note{Delay: 2 * time.Hour}, holds: true},
-		"in a century":            {note: delivery.Note{Delay: 100 * 365 * 24 * time.Hour}, holds: true, want: apierr.ErrInvalidRequest},
+		"beyond retention":      {note: delivery.Note{Delay: 2 * time.Hour}, want: apierr.ErrInvalidRequest},
+		"beyond held retention": {note: delivery.Note{Delay: 2 * time.Hour}, holds: true},
+		"in a century":          {note: delivery.Note{Delay: 100 * 365 * 24 * time.Hour}, holds: true, want: apierr.ErrInvalidRequest},
 	} {
-		if err := checkNote(&c.note, &meta.GroupOptions{HoldsRetention: c.holds}, topic, !c.mixed); !errors.Is(err, c.want) {
+		if err := checkNote(&c.note, &meta.GroupOptions{HoldsRetention: c.holds}, topic); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}

@@ -124,9 +124,6 @@ func (s *Service) SetProgress(ctx context.Context, by Caller, name string, all m
 }
 
 func (s *Service) handleAdopt(ctx context.Context, l *leadership, r *rpc.Reader, _ *rpc.Writer) error {
-	if !l.shard.Supports(meta.QueueOutcomes) {
-		return fmt.Errorf("the shard has not reached the cluster's feature level: %w", apierr.ErrLeaderNotAvailable)
-	}
 	return s.handleEach(r, func(p *broker.Partition) error {
 		name := readText(r)
 		progress, err := record.ParseProgress(r.Bytes())

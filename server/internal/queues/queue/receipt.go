@@ -76,7 +76,7 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
 			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, apierr.ErrInvalidRequest)
 		}
-		if err := checkNote(&acks[i].Note, &g.Options, &topic.Options, s.broker.View().Supports(meta.QueueOutcomes)); err != nil {
+		if err := checkNote(&acks[i].Note, &g.Options, &topic.Options); err != nil {
 			return err
 		}
 	}
@@ -131,13 +131,9 @@ func (s *Service) checkAges(ctx context.Context, acks []Acknowledgement, retenti
 const maxReasonBytes = 1000
 
 // checkNote returns an error if the queue cannot do what a note asks for. It shortens the reason.
-func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptions, upgraded bool) error {
+func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptions) error {
 	switch {
 	case *note == delivery.Note{}:
-	case !upgraded:
-		// Older nodes call the request invalid too, and workers then repeat it without notes. After
-		// ErrUnsupported they would look for another node, for as long as one is down for its upgrade.
-		return fmt.Errorf("errors and retry times have to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrInvalidRequest)
 	case note.Delay.Milliseconds() > delivery.MaxDelay:
 		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", apierr.ErrInvalidRequest)
 	case queue.Expires(o) && note.Delay.Milliseconds() > o.RetentionMs:

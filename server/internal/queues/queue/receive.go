@@ -112,10 +112,8 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 
 // receiveFrom makes one attempt with a shard's leader. It returns when a delayed record is due there, or 0.
 //
-//	request:  queue, topic id, holder, records, bytes, whether the receiver has messages
-//	response: milliseconds until a record is due, full, alone, list of (partition, list of (first, last, deliveries))
-//
-// CallQueueReceiveBusy appends whether the worker is busy to the request, and spare to the response.
+//	request:  queue, topic id, holder, records, bytes, whether the receiver has messages, whether it is busy
+//	response: milliseconds until a record is due, full, alone, list of (partition, list of (first, last, deliveries)), spare
 func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard, r *receiver) (time.Duration, error) {
 	if ctx.Err() != nil {
 		return 0, unavailable(shard, apierr.ErrTimedOut)
@@ -128,12 +126,8 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 	w.Bytes(r.Topic.ID[:])
 	writeNumbers(&w, int64(r.holder), int64(r.Limit-len(r.messages)), int64(r.Bytes-r.bytes))
 	w.Bool(len(r.messages) > 0)
-	kind := kinds.CallQueueReceive
-	if s.broker.View().Supports(meta.QueueOutcomes) {
-		kind = kinds.CallQueueReceiveBusy
-		w.Bool(r.Busy)
-	}
-	response, err := s.callNode(ctx, shard.Leader(), shard, kind, w)
+	w.Bool(r.Busy)
+	response, err := s.callNode(ctx, shard.Leader(), shard, kinds.CallQueueReceiveBusy, w)
 	if err != nil {
 		return 0, unavailable(shard, err)
 	}
@@ -156,7 +150,7 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 		_ = s.acknowledgeAll(context.WithoutCancel(ctx), r.Group, unused) // After an error, their locks time out.
 	}
 	if alone && len(r.messages) > 0 {
-		r.messages[0].Alone, r.messages[0].Spare = true, kind == kinds.CallQueueReceiveBusy && response.Bool()
+		r.messages[0].Alone, r.messages[0].Spare = true, response.Bool()
 	}
 	r.full = r.full || full || len(r.messages) >= r.Limit
 	return due, err
@@ -174,8 +168,7 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 	f := &Fetch{Group: readText(r), rangesOnly: true}
 	id := r.Bytes()
 	f.Request = delivery.Request{Holder: delivery.Holder(r.Int()), MaxRecords: int(r.Int()), MaxBytes: int(r.Int()), Continued: r.Bool()}
-	extended := len(r.Buf) > 0
-	if f.Busy = extended && r.Bool(); r.Invalid || len(id) != len(record.TopicID{}) {
+	if f.Busy = r.Bool(); r.Invalid || len(id) != len(record.TopicID{}) {
 		return errMalformed
 	}
 	topic := s.broker.View().TopicByID(record.TopicID(id))
@@ -211,9 +204,7 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 			writeNumbers(w, int64(locked.First), int64(locked.Last), int64(locked.Deliveries))
 		}
 	}
-	if extended {
-		w.Bool(len(found) > 0 && found[0].Spare)
-	}
+	w.Bool(len(found) > 0 && found[0].Spare)
 	return nil
 }
 

@@ -71,7 +71,7 @@ func (s *Service) Redrive(ctx context.Context, g *meta.Group, limit int) (result
 // RedriveOne is Redrive for the letter at an offset of the dead-letter topic.
 func (s *Service) RedriveOne(ctx context.Context, g *meta.Group, partition int32, offset record.Offset) (result Redriven, err error) {
 	topic, err := s.openLetters(ctx, g)
-	if err = cmp.Or(err, s.checkCancellations(ctx)); err != nil {
+	if err != nil {
 		return result, err
 	}
 	l := &listing{from: offset}

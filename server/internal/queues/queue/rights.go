@@ -154,8 +154,8 @@ func (s *Service) checkNewTopic(by Caller, g *meta.Group, topic *meta.Topic) err
 		}
 	}
 	// Without a sponsor, the dead letters may go to a user who must not read the topic. Anonymous
-	// clients, and all clients during an upgrade, could not become the sponsor.
-	if o.Sponsor.Principal == "" && !isFirst && by.Client.Principal != access.Anonymous && s.broker.View().Supports(meta.QueueOutcomes) {
+	// clients could not become the sponsor.
+	if o.Sponsor.Principal == "" && !isFirst && by.Client.Principal != access.Anonymous {
 		return fmt.Errorf("an unknown user chose the queue's dead-letter topic %s; if its readers may see topic %s, set it again (--dead-letters or %s): %w",
 			o.DeadLetterTopic, topic.Name, meta.KeyDeadLetterTopic, access.ErrDenied)
 	}

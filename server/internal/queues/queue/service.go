@@ -13,7 +13,6 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/queues/delivery"
@@ -96,14 +95,6 @@ func (s *Service) now() delivery.Now {
 	return delivery.Now{Date: s.broker.Now().UnixMilli(), Uptime: time.Since(s.started).Milliseconds()}
 }
 
-// checkLevel returns an error unless all nodes know queues.
-func (s *Service) checkLevel(ctx context.Context) error {
-	if s.broker.View().Supports(meta.Queues) || s.broker.Metadata().AwaitFeature(ctx, meta.Queues) {
-		return nil
-	}
-	return s.broker.Metadata().NotFoundError(fmt.Errorf("queues have to wait until every node runs this release: %w", apierr.ErrUnsupported))
-}
-
 // A leadership holds what this node knows of a shard's queues during one generation of its
 // sequencer. After a failed proposal or an election, the next one starts from the committed rows.
 type leadership struct {
@@ -126,9 +117,6 @@ func (s *Service) lead(ctx context.Context, shard broker.CoordinatorShard) (*lea
 	// Older metadata would take the rows of a queue that was reset for outdated ones.
 	if err := s.broker.ConfirmMetadata(ctx); err != nil {
 		return nil, fmt.Errorf("%s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
-	}
-	if !shard.Supports(meta.Queues) {
-		return nil, fmt.Errorf("the shard has not reached the feature level of queues: %w", apierr.ErrLeaderNotAvailable)
 	}
 	l.confirmed.Store(true)
 	return l, nil

@@ -42,8 +42,8 @@ func (s *Status) Add(other *Status) {
 	}
 }
 
-// CallQueueStatus, CallQueueReport and CallQueueCensus have this many of Status.numbers.
-const firstNumbers, reportNumbers, allNumbers = 8, 11, 12
+// CallQueueReport and CallQueueCensus have this many of Status.numbers.
+const reportNumbers, allNumbers = 11, 12
 
 // numbers returns the fields that add up, in the order in which nodes exchange them.
 func (s *Status) numbers() []*int64 {
@@ -98,11 +98,9 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 	if err != nil {
 		return nil, err
 	}
-	kind, count := kinds.CallQueueStatus, firstNumbers
+	kind, count := kinds.CallQueueReport, reportNumbers
 	if view.Supports(meta.QueueCensus) {
 		kind, count = kinds.CallQueueCensus, allNumbers
-	} else if view.Supports(meta.QueueOutcomes) {
-		kind, count = kinds.CallQueueReport, reportNumbers
 	}
 	err = callEach(ctx, s, kind, items,
 		func(p *PartitionStatus) *broker.Partition { return p.Partition },

@@ -124,7 +124,7 @@ function change(node, shards) {
 
 /** @param {Health} health */
 function nodesTable({ nodes, shards }) {
-  const tones = /** @type {const} */ ({ ready: 'good', 'not-ready': 'warn', 'older-release': 'info', unreachable: 'bad' });
+  const tones = /** @type {const} */ ({ ready: 'good', 'not-ready': 'warn', unreachable: 'bad' });
   return table([
     { title: 'Node', cell: (n) => n.node },
     { title: 'State', cell: (n) => [badge(n.state.replace('-', ' '), tones[n.state]), problems(n), change(n, shards)] },

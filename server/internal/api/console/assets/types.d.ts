@@ -14,7 +14,7 @@ export interface Self {
 
 export interface NodeHealth {
   node: number;
-  state: 'ready' | 'not-ready' | 'unreachable' | 'older-release';
+  state: 'ready' | 'not-ready' | 'unreachable';
   problem?: string;
   warnings?: string[];
   role?: 'joining' | 'draining' | 'leaving';
