@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,9 +26,6 @@ const (
 	tooOldLevel   = 7
 	tooOldNodes   = "testdata/" + tooOldRelease + "-nodes3"
 )
-
-// ofJobs matches the lines that describe what leaveJobs has created.
-var ofJobs = regexp.MustCompile(`^\w+ (jobs|left|dlq\.left)\b`)
 
 // TestUpgradeFromBelowTheFloor first tries to skip releases in a rolling upgrade, and goes back. It then upgrades
 // all nodes together.
@@ -59,8 +56,10 @@ func TestUpgradeFromBelowTheFloor(t *testing.T) {
 	n.startAll(built)
 	n.awaitLevel(int(server.FeatureLevel))
 	checkJobs(n)
-	isNew := func(line string) bool { return added.MatchString(line) || ofJobs.MatchString(line) }
-	want, got := slices.DeleteFunc(readLines(t, tooOldNodes+".txt"), isNew), slices.DeleteFunc(n.describe(), isNew)
+	must(t, "delete the queue", n.client().Queue("left").Delete(t.Context()))
+	_, err := kadm.NewClient(n.franz()).DeleteTopics(t.Context(), "jobs", "dlq.left")
+	must(t, "delete its topics", err)
+	want, got := slices.DeleteFunc(readLines(t, tooOldNodes+".txt"), added.MatchString), slices.DeleteFunc(n.describe(), added.MatchString)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("old release (-), this release (+):\n%s", diff)
 	}
