@@ -196,7 +196,7 @@ cross: ## compile for every platform
 .PHONY: long
 long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(Regressions|RollingUpgrade|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
+		-run '^Test(Regressions|RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
 		./tests/simtest ./tests/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./tests/crossing
 
 .PHONY: smoke

@@ -32,8 +32,8 @@ func TestHealthVerdict(t *testing.T) {
 		status     int
 	}{
 		{healthDocument("ready", 1, "1,2"), "1 ready draining", 0},
-		{healthDocument("older-release", 2, "1,2"), "safe true status degraded", 0},
-		{healthDocument("older-release", 1, "1"), "node 2 is not in sync in shard 0", 1},
+		{healthDocument("ready", 2, "1,2"), "safe true status degraded", 0},
+		{healthDocument("ready", 1, "1"), "node 2 is not in sync in shard 0", 1},
 		{healthDocument("ready", -1, "1,2"), "shard 0 has no leader", 1},
 		{healthDocument("not-ready", 1, "1,2"), "node 2 is not-ready", 1},
 		{healthDocument("unheard-of", 1, "1,2"), "do not stop another node", 1},
@@ -50,9 +50,9 @@ func TestHealthWaits(t *testing.T) {
 	var asked atomic.Int32
 	node := fakeNode(t, "/v1/cluster/health", func() string {
 		if asked.Add(1) < 3 {
-			return healthDocument("older-release", 1, "1")
+			return healthDocument("ready", 1, "1")
 		}
-		return healthDocument("older-release", 1, "1,2")
+		return healthDocument("ready", 1, "1,2")
 	})
 	s := newShell(t)
 	s.expect(0, "", "cluster health --wait --http "+node, "safe true")

@@ -79,7 +79,7 @@ func newClusterHealth(g *cli.Globals) *cobra.Command {
 		Long: `Check that every node is ready, has no expired certificate and has found its
 tier and its backup, if any, and that every shard has a leader and is in sync on
 all nodes. Only then is the exit status 0. Problems that a restart does not make
-worse, such as a node of an older release, are shown but do not count.`,
+worse, such as a drained node, are shown but do not count.`,
 		Example: `  stela cluster health --http n1:9644,n2:9644,n3:9644
   systemctl restart stela && stela cluster health --wait --timeout 10m`,
 		Args: cobra.NoArgs,
@@ -161,7 +161,7 @@ func (r *healthReport) obstacle() error {
 		return errors.New("the cluster is not formed yet")
 	}
 	for _, n := range r.Nodes {
-		if n.State != "ready" && n.State != "older-release" {
+		if n.State != "ready" {
 			return fmt.Errorf("node %d is %s (%s)", n.Node, n.State, cmp.Or(n.Problem, "no reason given"))
 		}
 		if n.Problem != "" {

@@ -24,7 +24,7 @@ func Alerts() []Alert {
 	clusters := jobsWith("stela_application_ready", "StelaNodeDown")
 	// An operator causes these problems of the health on purpose. Two alerts divide all problems by
 	// this pattern, so that a new one needs no rule of its own.
-	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack|tier-unchecked"`
+	const planned = `"joining|leaving|drained|retention-paused|crowded-rack|tier-unchecked"`
 	const askHealth = "'stela cluster health' names the most serious problem and the next step."
 	const askLink = "'stela link status' and the log of the link have the cause."
 	const askService = "The service's command 'status' says which, and its log has any errors."

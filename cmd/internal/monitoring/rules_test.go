@@ -30,7 +30,7 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaHealthProblem", series{
 			`stela_health_problem{job="j",problem="of-a-later-release"}`: "0x10 1x10", `stela_health_problem{job="j",problem="drained"}`: "1x21",
 		}, "12m", "17m"},
-		{"StelaPlannedStateLasts", series{`stela_health_problem{job="j",problem="older-release"}`: "1x1500"}, "23h", "24h1m"},
+		{"StelaPlannedStateLasts", series{`stela_health_problem{job="j",problem="retention-paused"}`: "1x1500"}, "23h", "24h1m"},
 		{"StelaBackupBehind", series{
 			"stela_backup_age_seconds" + a: "10x10 70+60x10", "stela_backup_age_seconds" + b: "0x21",
 		}, "10m", "14m"},

@@ -13,9 +13,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// withTimes, as the body of the call, asks for two more numbers after each follower's last entry: how many milliseconds ago it last
-// acknowledged an append and was last caught up, or -1. An answer that has them starts with this byte; no term is 0. Earlier releases
-// ignore the body.
+// withTimes is the body of the call, and the first byte of its response. Without it, a node of 0.7.0 leaves out the times.
 const withTimes = 0
 
 // errNotMetadataLeader is the answer of a node that does not lead the metadata, or no longer does.
@@ -40,8 +38,7 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 }
 
 func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, error) {
-	response, hasTimes := bytes.CutPrefix(response, []byte{withTimes})
-	r := varint.Reader{Buf: response}
+	r := varint.Reader{Buf: bytes.TrimPrefix(response, []byte{withTimes})}
 	readTime := func() time.Time {
 		if age := r.Int(); age >= 0 {
 			return now.Add(-time.Duration(age) * time.Millisecond)
@@ -51,9 +48,7 @@ func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, err
 	status := ShardStatus{Leader: leader, Term: record.Term(r.Int()), Commit: record.Index(r.Int()), Last: record.Index(r.Int())}
 	for len(r.Buf) > 0 && !r.Invalid {
 		f := FollowerStatus{Node: int32(r.Int()), Voter: r.Int() != 0, Match: record.Index(r.Int())}
-		if hasTimes {
-			f.LastAppend, f.LastCaughtUp = readTime(), readTime()
-		}
+		f.LastAppend, f.LastCaughtUp = readTime(), readTime()
 		f.Lag = uint64(status.Last - min(f.Match, status.Last))
 		status.Followers = append(status.Followers, f)
 	}
@@ -64,19 +59,18 @@ func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, err
 }
 
 // handleQuorum responds with the term, the last committed entry and the last entry, and for each
-// follower its node, whether it votes, and its last entry, all as varints.
-func (t *Tracker) handleQuorum(_ context.Context, _ int32, request []byte) ([]byte, error) {
+// follower its node, whether it votes, its last entry, and how many milliseconds ago it last acknowledged an
+// append and was last caught up, or -1. All are varints.
+func (t *Tracker) handleQuorum(_ context.Context, _ int32, _ []byte) ([]byte, error) {
 	status := &ReadStatus(t.config.Node, t.config.Replication).Shards[record.Metadata]
 	if status.Leader != t.config.Node {
 		return nil, errNotMetadataLeader
 	}
-	return formatQuorum(status, len(request) > 0, time.Now()), nil
+	return formatQuorum(status, time.Now()), nil
 }
 
-func formatQuorum(status *ShardStatus, hasTimes bool, now time.Time) (response []byte) {
-	if hasTimes {
-		response = append(response, withTimes)
-	}
+func formatQuorum(status *ShardStatus, now time.Time) []byte {
+	response := []byte{withTimes}
 	age := func(at time.Time) int64 {
 		if at.IsZero() {
 			return -1
@@ -91,11 +85,7 @@ func formatQuorum(status *ShardStatus, hasTimes bool, now time.Time) (response [
 		if f.Voter {
 			votes = 1
 		}
-		numbers := []int64{int64(f.Node), votes, int64(f.Match)}
-		if hasTimes {
-			numbers = append(numbers, age(f.LastAppend), age(f.LastCaughtUp))
-		}
-		for _, number := range numbers {
+		for _, number := range []int64{int64(f.Node), votes, int64(f.Match), age(f.LastAppend), age(f.LastCaughtUp)} {
 			response = binary.AppendVarint(response, number)
 		}
 	}
