@@ -26,7 +26,7 @@ func TestEachProgramBuildsAlone(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 		for _, other := range shop.Roles() {
-			imported := slices.Contains(strings.Fields(string(out)), "github.com/stela-db/stela/services/"+other)
+			imported := slices.Contains(strings.Fields(string(out)), "github.com/stela-db/stela/services/shop/"+other)
 			if imported != (other == role) {
 				t.Errorf("shop-%s imports package %s: %v", role, other, imported)
 			}
