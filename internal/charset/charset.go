@@ -32,10 +32,23 @@ func Decode(b []byte) ([]byte, error) {
 	// No text has a zero byte. U+FFFD stands for the bytes that cannot be decoded, unless all of them are valid UTF-8.
 	isValid := utf8.Valid(b)
 	if at := bytes.IndexFunc(text, func(r rune) bool { return r == 0 || r == utf8.RuneError && !isValid }); at >= 0 {
-		return nil, fmt.Errorf("%w (see line %d)", ErrNotUTF8, 1+bytes.Count(text[:at], []byte("\n")))
+		return nil, errorAt(1 + bytes.Count(text[:at], []byte("\n")))
 	}
 	return text, nil
 }
+
+// Check returns an error that names the first line which is not UTF-8.
+func Check(b []byte) error {
+	number := 0
+	for line := range bytes.Lines(b) {
+		if number++; !utf8.Valid(line) {
+			return errorAt(number)
+		}
+	}
+	return nil
+}
+
+func errorAt(line int) error { return fmt.Errorf("%w (see line %d)", ErrNotUTF8, line) }
 
 // UnixLines replaces the line endings CRLF and CR with LF.
 func UnixLines(b []byte) []byte {

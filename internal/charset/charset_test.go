@@ -90,7 +90,11 @@ func TestReadFile(t *testing.T) {
 }
 
 func TestErrorNamesTheLine(t *testing.T) {
-	if _, err := Decode([]byte("a=1\n\n# caf\xe9\nb=\xe9\n")); !errors.Is(err, ErrNotUTF8) || !strings.HasSuffix(err.Error(), "(see line 3)") {
-		t.Errorf("got %v, want the first line that is not UTF-8", err)
+	text := []byte("a=é\n\n# caf\xe9\nb=\xe9\n")
+	_, decoded := Decode(text)
+	for _, err := range []error{decoded, Check(text)} {
+		if !errors.Is(err, ErrNotUTF8) || !strings.HasSuffix(err.Error(), "(see line 3)") {
+			t.Errorf("got %v, want the first line that is not UTF-8", err)
+		}
 	}
 }

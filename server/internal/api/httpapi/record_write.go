@@ -14,7 +14,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode/utf8"
 
 	"github.com/valyala/fasthttp"
 
@@ -157,8 +156,8 @@ func parseRecords(r *httpserver.Request, body []byte, now time.Time) (records []
 	if _, err := parseQuery(r.HTTP.URI().QueryString()); err != nil {
 		return nil, fmt.Errorf("%w, since each line has its own key, partition and headers", err)
 	}
-	if !utf8.Valid(body) {
-		return nil, charset.ErrNotUTF8
+	if err := charset.Check(body); err != nil {
+		return nil, err
 	}
 	reader := recordline.Reader{Now: now, MaxHeaderBytes: 2*len(body) + 1<<20}
 	err = reader.Read(bytes.NewReader(body), func(one *recordline.Record) error {
