@@ -1,7 +1,9 @@
 package localcluster
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -70,7 +72,9 @@ func Readiness(ctx context.Context, address string, security client.Security) er
 		return fmt.Errorf("read the response of %s: %w", address, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s%s%s", address, NotReady, strings.TrimSpace(string(body)))
+		var problem struct{ Detail string }
+		_ = json.Unmarshal(body, &problem) // A proxy may respond with plain text.
+		return fmt.Errorf("%s%s%s", address, NotReady, cmp.Or(problem.Detail, strings.TrimSpace(string(body))))
 	}
 	return nil
 }
