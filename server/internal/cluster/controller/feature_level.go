@@ -26,7 +26,8 @@ const (
 )
 
 // errBelowFloor makes a request wait until the level has been raised.
-var errBelowFloor = fmt.Errorf("the metadata has not reached feature level %d yet: %w", meta.FloorLevel, apierr.ErrNotController)
+var errBelowFloor = fmt.Errorf("the metadata has not reached feature level %d yet; if that lasts, start or remove the nodes that are down, "+
+	"or upgrade the others: %w", meta.FloorLevel, apierr.ErrNotController)
 
 // AgreedLevel returns the level that data shards may be raised to. A node that is alone has nobody to agree with.
 func (c *Controller) AgreedLevel() uint32 {
@@ -72,8 +73,8 @@ func (c *Controller) reachFloor() error {
 		leads := c.isLeading()
 		levels := c.queryLevels()
 		if older := levels.below(meta.FloorLevel); len(older) > 0 && !c.View().IsAtFloor() {
-			return fmt.Errorf("nodes %v run a release before 0.7.0, or hold a feature level below %d: go back to their release, and upgrade "+
-				"all nodes to 0.7.0 without such a --hold-feature-level first; or stop all nodes and upgrade them together", older, meta.FloorLevel)
+			return fmt.Errorf("nodes %v run a release before 0.7.0, or hold a feature level below %d: start this node with its previous release, "+
+				"and first upgrade all nodes to 0.7.0 or remove their --hold-feature-level; or stop all nodes and upgrade them together", older, meta.FloorLevel)
 		}
 		if !leads || !levels.hasMajorityOf(c.config.Replication.Roster().Voters()) || !c.raiseLevel(max(meta.FloorLevel, levels.common())) {
 			c.backoff(changed)
