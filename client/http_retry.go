@@ -98,4 +98,3 @@ func isWrongPort(err error) bool {
 	status, ok := errors.AsType[*StatusError](err)
 	return ok && status.Kind == "kafka-port" || strings.Contains(err.Error(), "'HTTP' in ascii")
 }
-

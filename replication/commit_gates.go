@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )
@@ -98,4 +97,3 @@ func (s *logStore) waitDurable(index record.Index, term record.Term) error {
 func (s *logStore) durableCommit(commit record.Index) record.Index {
 	return min(commit, s.shard.Durable())
 }
-

@@ -12,7 +12,9 @@ func (s *Server) Cluster() (id string, formed bool) { return s.replication.Clust
 
 // Nodes returns the numbers of the cluster's nodes, and of those that have finished joining. Both
 // include this node, and must not be modified.
-func (s *Server) Nodes() (all, voters []int32) { return s.replication.Roster().Nodes(), s.replication.Roster().Voters() }
+func (s *Server) Nodes() (all, voters []int32) {
+	return s.replication.Roster().Nodes(), s.replication.Roster().Voters()
+}
 
 // NodeAddress returns the address at which the other nodes reach a node, or "" for an unknown one.
 func (s *Server) NodeAddress(node int32) string { return s.replication.Roster().Addresses()[node] }

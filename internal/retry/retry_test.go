@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestOutcomes(t *testing.T) {
@@ -27,7 +28,7 @@ func TestOutcomes(t *testing.T) {
 		"no time at all":                     {0, nil, errBusy, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeoutCause(t.Context(), 570*time.Minute, errStopped)
 				defer cancel()
 				attempts := 0

@@ -65,4 +65,3 @@ func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
 	}
 	return await(ctx, end)
 }
-

@@ -92,7 +92,7 @@ func treeOf(page string) (paths []string) {
 	var above []string
 	for line := range strings.Lines(fenced.FindString(page)) {
 		depth := (len(line) - len(strings.TrimLeft(line, " "))) / 2
-		for _, name := range strings.Fields(line) {
+		for name := range strings.FieldsSeq(line) {
 			if !strings.HasSuffix(name, "/") && !strings.HasSuffix(name, "/...") {
 				break
 			}

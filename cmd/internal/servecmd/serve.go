@@ -374,7 +374,7 @@ func newNode(ctx context.Context, config server.Config) (*server.Server, error) 
 			"waiting_for", needed.WaitingFor, "damage", needed.Cause,
 			"otherwise", "restore the file from a backup; if the other disks are also gone for good, 'stela recover' forms the cluster again from one node")
 		if sleep.For(ctx, voteNeededRetryInterval) != nil {
-			return nil, nil //nolint:nilnil // stopped before the node has started
+			return nil, nil //nolint:nilnil,nilerr // stopped before the node has started
 		}
 	}
 }

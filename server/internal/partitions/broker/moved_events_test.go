@@ -55,17 +55,6 @@ func (c *testCluster) awaitRemoval(first, last int64) {
 	})
 }
 
-// awaitRelocation waits until the cleaner has had its turn with all present segments: it moves a later record of a plain topic.
-func (c *testCluster) awaitRelocation() {
-	c.t.Helper()
-	n := c.leader("short", 0)
-	n.fill(n.partition("short", 0), 64<<10)
-	n.mustProduce(n.partition("plain", 0), testBatch{values: []string{"live"}})
-	segment := n.log.Active()
-	n.fill(n.partition("short", 0), 384<<10)
-	c.awaitRemoval(segment, segment)
-}
-
 // checkStream checks stream s0 after appendBetweenFillers(0, 90): its events, which of them were there at a time, and repeated appends.
 func (c *testCluster) checkStream(when string, firstThird time.Time) {
 	t, n := c.t, c.leader("es", 0)
