@@ -1,6 +1,7 @@
 package state
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestRemovalFreesThePartitions(t *testing.T) {
@@ -34,9 +36,13 @@ func TestRemovalFreesThePartitions(t *testing.T) {
 	if err := errors.Join(tx.Commit(), d.Remove(t.Context(), removal), d.Compact(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if m := d.pebble.Metrics(); m.Total().TablesSize > before/2 || m.Table.ZombieCount > 0 {
-		t.Errorf("the tables had %d bytes, and now:\n%s", before, m)
-	}
+	// Pebble's background work, such as collecting statistics, holds on to old tables while it runs.
+	testcluster.Eventually(t, "the space is free", func(context.Context) error {
+		if m := d.pebble.Metrics(); m.Total().TablesSize > before/2 || m.Table.ZombieCount > 0 {
+			return fmt.Errorf("the tables had %d bytes, and now:\n%s", before, m)
+		}
+		return nil
+	})
 	tx = d.Begin()
 	defer tx.Discard()
 	for n := range 6000 {
