@@ -64,6 +64,29 @@ func TestNewReactionOfADeployedEntityMustSayWhereItStarts(t *testing.T) {
 	})
 }
 
+// besideLots adds the auction's first entity to a release.
+func besideLots(release auction) auction {
+	return auction{arrange: func(all []Component) []Component { return append(all[:1], release.arrange(nil)...) }}
+}
+
+func TestNewEntityOfADeployedProgramMustSayWhereItStarts(t *testing.T) {
+	const skip, take = `c.StartAt("payments", "paid", time.Now())`, `c.StartAt("payments", "paid", time.Time{})`
+	withGym(t, func(g *gym) {
+		g.must(g.deploy(0, auction{arrange: func(all []Component) []Component { return all[:1] }}, false))
+		g.expectPlan(besideLots(g.mailing(nil, "paid")), "status 0")
+		g.storePayments()
+		g.expectPlan(besideLots(g.mailing(nil, "paid")), "status 1", "gym: rejected", skip, take)
+		g.expectRejection(besideLots(g.mailing(nil, "paid")), true, skip)
+		g.expectRejection(besideLots(g.mailing(nil, "paid")), false, skip)
+		g.expectPlan(besideLots(g.mailing(&time.Time{}, "paid")), "status 0", "may start calls (3, ")
+
+		g.must(g.deploy(0, besideLots(g.mailing(new(time.Now()), "paid")), true))
+		g.expectReceipts(0)
+		g.appendTo("payments", "ann", "paid", `{"ID":"b","Call":"","Cents":1,"At":"2000-01-01T00:00:00Z"}`)
+		g.expectReceipts(1)
+	})
+}
+
 func TestPlanCountsThePastEventsOfAFirstRelease(t *testing.T) {
 	withGym(t, func(g *gym) {
 		g.storePayments()

@@ -8,9 +8,9 @@ import (
 // past them. The zero time selects all records. The first instance stores the start, so time.Now() means from the
 // first deployment on. A later release can move the start back, but not forward.
 //
-// Without it, a reaction to a new topic starts at the oldest retained record, so a deployed entity with calls needs
-// it if that topic has records. One to a topic that the service already reads starts where the service is when the first
-// instance with the reaction starts.
+// Without it, a reaction to a new topic starts at the oldest retained record, so an entity with calls needs it if
+// that topic has records and the program is already deployed. One to a topic that the service already reads starts where
+// the service is when the first instance with the reaction starts.
 func (c *Entity[S]) StartAt(topic, eventType string, start time.Time) {
 	if c.sources[topic][eventType] == nil {
 		mistake("StartAt comes after the On for type %q of topic %s", eventType, topic)

@@ -45,8 +45,11 @@ type Component struct {
 // IsDeployed reports whether the release is the one that started last. It has then passed the
 // check, so a restart never waits for a probe.
 func (c Component) IsDeployed() bool {
-	return len(c.Past) > 0 && !c.latest().partial && c.latest().ID() == c.Release.ID()
+	return c.knowsPreviousRelease() && c.latest().ID() == c.Release.ID()
 }
+
+// knowsPreviousRelease reports whether the log has the declarations of the release that started last.
+func (c Component) knowsPreviousRelease() bool { return len(c.Past) > 0 && !c.latest().partial }
 
 // KeepsState reports whether the instances go on with the state that the previous release has folded.
 func (c Component) KeepsState() bool {
@@ -101,6 +104,7 @@ func Compare(p Program) []Findings {
 			c.compareIdentity(p)
 			if len(c.findings) == 0 { // Otherwise the past is that of another component.
 				c.comparePast()
+				c.compareStarts(p)
 				c.compareMovedOutbox(p)
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
@@ -130,7 +134,6 @@ func (c *comparison) comparePast() {
 	c.compareOutbox()
 	c.compareBackfills()
 	c.compareReads()
-	c.compareStarts()
 	old, now := c.latest(), c.Release
 	switch reason := now.refoldReason(old); {
 	case reason == "":
@@ -170,6 +173,14 @@ func (c *comparison) reportMissing(in Input, e Event) {
 			c.noteIf(&Probe{Input: in, lacks: Members{member}}, "stored events of %s lack %s, which the release reads as zero", in, nameOf(member))
 		}
 	}
+}
+
+// hasRunWithout reports whether the program's last release has lacked an entity. That is false during a first
+// deployment, even if some components have already been recorded, because each release names its siblings.
+func (p Program) hasRunWithout(entity string) bool {
+	return slices.ContainsFunc(p.Components, func(c Component) bool {
+		return c.knowsPreviousRelease() && !slices.Contains(c.latest().Siblings, entity)
+	})
 }
 
 // HasRunBefore reports whether the program returns to an earlier release.

@@ -168,6 +168,29 @@ func TestEntityHasLeftTheProgram(t *testing.T) {
 	}
 }
 
+func TestNewEntityWithCallsAndPastInputs(t *testing.T) {
+	mailer := Description{Name: "mailer", Topic: "mailer", Siblings: []string{"orders"}}
+	mailer.Reads, mailer.Outbox = []Read{{Input: Input{"orders", "placed"}}}, map[string]string{"call:mail": ""}
+	alone := Description{Name: "orders", Topic: "orders"}
+	together, unknown := alone, alone
+	together.Siblings, unknown.partial = []string{"mailer"}, true
+	for name, c := range map[string]struct {
+		orders []Description
+		want   Verdict
+	}{
+		"the program starts for the first time":     {nil, New},
+		"its first start has recorded one entity":   {[]Description{together}, New},
+		"its first start has only created a topic":  {[]Description{unknown}, New},
+		"another instance has admitted the release": {[]Description{alone, together}, New},
+		"the program has run without the entity":    {[]Description{alone}, Rejected},
+	} {
+		p := Program{Components: []Component{{Release: together, Past: c.orders}, {Release: mailer, Records: map[string]int64{"orders": 3}}}}
+		if got := Compare(p)[1]; got.Verdict() != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
 func TestOnlyTheReleaseWithAChangeReadsTheTopic(t *testing.T) {
 	for releases, want := range map[string]Verdict{"x, x -call:a": Rejected, "x, x, x -call:a": Safe} {
 		for _, name := range []string{"e", "removed"} {

@@ -59,10 +59,12 @@ func (c Component) hasRead(topic string) bool {
 	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.readsTopic(topic) })
 }
 
-// compareStarts rejects a reaction that would start the calls of a deployed entity for the whole history of a topic.
-// If only the directory knows the previous release, nothing says which topics it has read.
-func (c *comparison) compareStarts() {
-	if c.latest().partial || !c.Release.hasCalls() {
+// compareStarts rejects a reaction that is added to a deployed program, and would start calls for the whole history of a topic.
+// A first deployment passes, because its inputs may have been waiting for it. If only the directory knows the previous
+// release, nothing says which topics it has read.
+func (c *comparison) compareStarts(p Program) {
+	isDeployed := c.knowsPreviousRelease() || c.isNew() && p.hasRunWithout(c.Release.Name)
+	if !isDeployed || !c.Release.hasCalls() {
 		return
 	}
 	for _, r := range c.Release.Reads {
