@@ -275,7 +275,7 @@ func Run(ctx context.Context, config Config) error {
 
 // listenAll opens the listeners of all roles. This happens first, so that a shop whose ports are in use changes nothing
 // that others see. With mayOmit, it leaves out the optional roles if one of them has no port, since
-// a shop that was set up for an earlier release has not reserved theirs.
+// no order depends on them.
 func (c Config) listenAll(mayOmit bool) (_ Config, closeAll func(), err error) {
 	listen := c.Listen
 	if listen == nil {
