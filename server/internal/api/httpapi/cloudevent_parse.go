@@ -134,11 +134,8 @@ func parseEvent(object []byte) (eventstore.Event, error) {
 	var sent sentEvent
 	var data, base64Data []byte
 	for quoted, value := range objectMembers(object) {
-		name, err := unquote(quoted)
-		if err != nil {
-			return eventstore.Event{}, err
-		}
-		switch {
+		var err error
+		switch name := unquote(quoted); {
 		case name == "data" && data != nil, name == "data_base64" && base64Data != nil:
 			err = fmt.Errorf("%s is given twice", name)
 		case name == "data":
@@ -166,9 +163,7 @@ func parseEvent(object []byte) (eventstore.Event, error) {
 // textOf returns the content of a JSON string, and any other valid JSON as it is written.
 func textOf(value []byte) string {
 	if value[0] == '"' {
-		if text, err := unquote(value); err == nil {
-			return text
-		}
+		return unquote(value)
 	}
 	return string(value)
 }

@@ -86,5 +86,5 @@ func parseName(value []byte) (string, error) {
 	if value[0] != '"' {
 		return "", errors.New("types and tags must be strings")
 	}
-	return unquote(value)
+	return unquote(value), nil
 }

@@ -101,11 +101,7 @@ func FuzzJSONWalk(f *testing.F) {
 			}
 			got := map[string][]byte{}
 			for quoted, value := range objectMembers(text) {
-				name, err := unquote(quoted)
-				if err != nil {
-					t.Fatal(err)
-				}
-				got[name] = value
+				got[unquote(quoted)] = value
 			}
 			for name, value := range want {
 				if !bytes.Equal(got[name], value) {

@@ -2,12 +2,11 @@ package httpapi
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"iter"
-	"strconv"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/internal/cloudevents"
@@ -117,38 +116,19 @@ func objectMembers(object []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
-// unquote returns the value of a JSON string.
-func unquote(quoted []byte) (string, error) {
-	var text string
-	if err := json.Unmarshal(quoted, &text); err != nil {
-		return "", fmt.Errorf("parse string: %w", err)
-	}
-	return text, nil
+// unquote returns the value of a JSON string. It replaces half of a surrogate pair with U+FFFD.
+func unquote(quoted []byte) string {
+	var short [64]byte
+	text, _ := jsontext.AppendUnquote(short[:0], quoted) // Such a half is the only error that is left.
+	return string(text)
 }
 
 // hasLoneSurrogate reports whether a JSON string escapes half of a surrogate pair, which unquote
 // has replaced in text.
 func hasLoneSurrogate(quoted []byte, text string) bool {
-	if !strings.Contains(text, "\ufffd") {
+	if len(quoted) == 0 || !strings.Contains(text, "\ufffd") {
 		return false
 	}
-	escaped := func(i int) rune {
-		if quoted[i] != '\\' || quoted[i+1] != 'u' {
-			return 0
-		}
-		code, _ := strconv.ParseUint(string(quoted[i+2:i+6]), 16, 16) // The JSON is valid.
-		return rune(code)
-	}
-	for i := 0; i < len(quoted); i++ {
-		if first := escaped(i); utf16.IsSurrogate(first) {
-			if utf16.DecodeRune(first, escaped(i+6)) == utf8.RuneError {
-				return true
-			}
-			i += 6
-		}
-		if quoted[i] == '\\' {
-			i++
-		}
-	}
-	return false
+	_, err := jsontext.AppendUnquote(nil, quoted)
+	return err != nil
 }
