@@ -22,7 +22,8 @@ type eventReader struct {
 	batches   BatchReader
 	key       []byte
 
-	events []streams.StoredEvent // the stream's events in the last batch, without their versions
+	wanted []index.StreamVersion
+	events []streams.StoredEvent // the stream's events from the last batch, without their versions
 
 	times     []layout.AppendTime
 	timesLast record.Offset // the last offset that times covers
@@ -30,6 +31,7 @@ type eventReader struct {
 
 // prefetch prepares for reading those of the versions that lie from first through last.
 func (r *eventReader) prefetch(versions []index.StreamVersion, first, last int64) {
+	r.wanted = versions
 	r.batches.Prefetch(r.ctx, func(yield func(record.Offset) bool) {
 		for _, v := range versions {
 			if v.Version < first || v.Version > last || !yield(v.Offset) {
@@ -66,11 +68,20 @@ func (r *eventReader) find(version *index.StreamVersion) (streams.StoredEvent, b
 	return streams.StoredEvent{}, false
 }
 
-// load copies the stream's events out of a batch.
+// load copies the stream's events out of a batch, up to the last one that is wanted.
 func (r *eventReader) load(batch record.Batch) error {
+	last := batch.BaseOffset()
+	for i := range r.wanted {
+		if offset := r.wanted[i].Offset; offset <= batch.LastOffset() {
+			last = max(last, offset)
+		}
+	}
 	for rec, err := range r.store.config.Records(batch) {
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+		if batch.Offset(&rec) > last {
+			break
 		}
 		if rec.Key == nil || !bytes.Equal(rec.Key, r.key) {
 			continue
