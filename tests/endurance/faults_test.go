@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/testprogram"
+	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -53,7 +54,7 @@ func (s *site) upgrade() {
 	}
 	s.eventually("the feature level", func(ctx context.Context) error {
 		text, err := testcluster.Get(ctx, s.config.Security, s.config.HTTP[0]+"/v1/cluster")
-		if !regexp.MustCompile(`"featureLevel": *9`).Match(text) {
+		if !regexp.MustCompile(fmt.Sprintf(`"featureLevel": *%d\b`, server.FeatureLevel)).Match(text) {
 			return errors.Join(errors.New("it has not risen"), err)
 		}
 		return nil
