@@ -13,10 +13,10 @@ import (
 )
 
 // logWithOrdinaryTopic starts a log in which order-events is an ordinary topic.
-func logWithOrdinaryTopic(t *testing.T, clientID string, configs map[string]string) *client.Client {
+func logWithOrdinaryTopic(t *testing.T, configs map[string]string) *client.Client {
 	t.Helper()
 	config := startLog(t)
-	config.ClientID = clientID
+	config.ClientID = "shop-order"
 	log, err := client.New(config)
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func logWithOrdinaryTopic(t *testing.T, clientID string, configs map[string]stri
 }
 
 func TestServicesConvertTheirTopics(t *testing.T) {
-	log := logWithOrdinaryTopic(t, "other", nil)
+	log := logWithOrdinaryTopic(t, nil)
 	if _, ordinary := errors.AsType[*client.NotEventStoreError](log.CreateTopics(t.Context(), shop.Topics()...)); !ordinary {
 		t.Error("creating the topic converted it")
 	}
@@ -42,17 +42,9 @@ func TestServicesConvertTheirTopics(t *testing.T) {
 }
 
 func TestServicesReportWhyATopicCannotBeConverted(t *testing.T) {
-	log := logWithOrdinaryTopic(t, "shop-order", map[string]string{"cleanup.policy": "compact"})
+	log := logWithOrdinaryTopic(t, map[string]string{"cleanup.policy": "compact"})
 	err := framework.EnsureTopics(t.Context(), log, shop.Topics(), slog.New(slog.DiscardHandler))
 	if _, ordinary := errors.AsType[*client.NotEventStoreError](err); !ordinary || !strings.Contains(err.Error(), "it is compacted") {
 		t.Errorf("got %v", err)
-	}
-}
-
-// The services of earlier releases only create their topics and check that they are event stores.
-func TestServicesOfAnEarlierReleaseConvertTheirTopics(t *testing.T) {
-	log := logWithOrdinaryTopic(t, "shop-order", nil)
-	if err := log.CreateTopics(t.Context(), shop.Topics()...); err != nil {
-		t.Error(err)
 	}
 }

@@ -1,17 +1,11 @@
 package kafka
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/internal/cluster/meta"
-	"github.com/stela-db/stela/server/internal/security/access"
 )
 
 // CreateTopics (key 19), versions 2 to 7.
@@ -56,9 +50,6 @@ func createTopics(r *request, in *kmsg.CreateTopicsRequest) kmsg.Response {
 			created.Err = fmt.Errorf("topic %q is internal and always there: %w", in.Topics[i].Topic, meta.ErrTopicExists)
 		case err == nil:
 			created = result.Topics[indexes[i]]
-			if errors.Is(created.Err, meta.ErrTopicExists) && !in.ValidateOnly {
-				created.Err = cmp.Or(r.convertForOlderShop(ctx, &wanted.Topics[indexes[i]]), created.Err)
-			}
 		}
 		bytes := len(in.Topics[i].Topic)
 		for j := range created.Configs {
@@ -70,24 +61,6 @@ func createTopics(r *request, in *kmsg.CreateTopicsRequest) kmsg.Response {
 		out.Topics = append(out.Topics, createdTopic(r, in.Topics[i].Topic, &created))
 	}
 	return out
-}
-
-// convertForOlderShop converts a topic that the order services wanted to create as an event store.
-// Those of earlier releases know no conversion: they create their topics, and give up if one exists
-// as an ordinary topic. It returns only errors that another attempt may not have.
-func (r *request) convertForOlderShop(ctx context.Context, topic *meta.CreateTopic) error {
-	existing := r.broker().View().TopicByName(topic.Name)
-	if !strings.HasPrefix(r.clientID, "shop-") || existing == nil || existing.Options.EventStore ||
-		!slices.ContainsFunc(topic.Configs, func(s meta.Setting) bool { return meta.EnablesEventStore(s.Name, s.Value) }) ||
-		r.connection.server.config.Access != nil && !r.wouldAllow(access.AlterConfigs, access.Topic, topic.Name) {
-		return nil
-	}
-	err := r.broker().Metadata().ConvertTopic(ctx, topic.Name)
-	r.connection.server.config.Access.Converted(&r.connection.client, "create_topics", topic.Name, err)
-	if errors.Is(err, meta.ErrPolicyViolation) {
-		return nil
-	}
-	return err
 }
 
 func createdTopic(r *request, name string, created *meta.CreateTopicResult) kmsg.CreateTopicsResponseTopic {
