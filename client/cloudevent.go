@@ -305,11 +305,7 @@ func (e *Event) setField(name, raw string) error {
 	case "subject":
 		e.Subject = text
 	case "time":
-		if at, ok := cloudevents.ParseTime(text); ok {
-			e.Time = at
-		} else if e.Extension(cloudevents.OriginalTime) == "" { // Older nodes return invalid times.
-			e.Extensions = append(e.Extensions, Attribute{Name: cloudevents.OriginalTime, Value: text})
-		}
+		e.Time, _ = cloudevents.ParseTime(text) // The node has replaced an invalid time.
 	case "datacontenttype":
 		e.ContentType = text
 	case "sequence":
