@@ -45,7 +45,8 @@ func newQueueReceive(g *cli.Globals) *cobra.Command {
 		Short: "Print the messages of a queue and accept them",
 		Long: `Print the messages of a queue and accept them, so that no worker gets them. To
 look at messages without taking them, use 'stela queue peek'. In a pipe, a message
-is accepted once the next program has read it, and the others stay in the queue.
+is accepted once the next program has read it. A filter such as jq reads all that
+it can get, so limit the messages with --count, and not with head behind it.
 
 --release and --reject act as a worker that fails, to try out retries and dead
 letters. They need --count, because they would otherwise fail every message.
