@@ -156,6 +156,10 @@ func (f *filler) flush(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, retryTime+time.Duration(f.buffered/slowBytesPerSecond)*time.Second)
 	defer cancel()
 	f.buffered = 0
+	retried := f.watchRetries()
+	for _, p := range f.partitions {
+		p.OnRetry = retried
+	}
 	return f.writer.Flush(ctx, f.partitions...)
 }
 

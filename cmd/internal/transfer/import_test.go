@@ -2,10 +2,14 @@ package transfer
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -85,6 +89,40 @@ func TestImportResumesAfterEachWrite(t *testing.T) {
 			})
 			if err != nil || !slices.Equal(got, test.want) || !slices.Contains(found, 2) {
 				t.Errorf("%s has the offsets %v, want %v; the attempts found %v records: %v", topic, got, test.want, found, err)
+			}
+		}
+	})
+}
+
+func TestImportSaysWhyItWaits(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, nodes := t.Context(), testcluster.NewVirtual(t, 3)
+		library, err := client.New(nodes.ClientConfig())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer library.Close()
+		kafka, err := kgo.NewClient(kgo.SeedBrokers(nodes.Kafka(1)), kgo.Dialer(nodes.ClientConfig().Dial))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer kafka.Close()
+		var notes []string
+		c := Cluster{Kafka: kafka, Library: library, Progress: func(string, int64, int64) {}, Note: func(format string, args ...any) {
+			notes = append(notes, fmt.Sprintf(format, args...))
+		}}
+		request := Request{Topic: "open", Source: equalRecords([]int64{0}, 1), Configs: map[string]string{"min.insync.replicas": "3"}}
+		if _, err := c.Import(ctx, request); err != nil || len(notes) > 0 {
+			t.Fatalf("with all nodes, the notes are %q: %v", notes, err)
+		}
+		nodes.Stop(3)
+		time.Sleep(30 * time.Second) // The node drops out of the in-sync replicas.
+		request.Source = equalRecords([]int64{1}, 2)
+		for _, request.Topic = range []string{"open", "new"} {
+			notes, request.Append = nil, request.Topic == "open"
+			_, err := c.Import(ctx, request)
+			if !errors.Is(err, kerr.NotEnoughReplicas) || len(notes) != 1 || !strings.Contains(notes[0], "min.insync.replicas") {
+				t.Errorf("%s: the notes are %q: %v", request.Topic, notes, err)
 			}
 		}
 	})

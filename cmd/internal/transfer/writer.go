@@ -24,6 +24,8 @@ const (
 	maxBufferedBytes = 32 << 20
 	// retryTime outlasts the restart of a node.
 	retryTime = time.Minute
+	// quietRetryTime outlasts an election, which is not worth a note.
+	quietRetryTime = 3 * time.Second
 )
 
 var errOtherWriter = errors.New("another client writes to the topic")
@@ -79,13 +81,14 @@ func (w *writer) flushAll(ctx context.Context) error {
 }
 
 func (w *writer) flush(ctx context.Context, partition int32) error {
-	b := w.batches[partition]
+	b, retried := w.batches[partition], w.watchRetries()
 	err := Retry(ctx, func(ctx context.Context) (final bool, err error) {
 		if err = w.connect(ctx); err == nil {
 			err = w.send(ctx, partition, b)
 		}
 		if err != nil {
 			w.leaders = nil
+			retried(err)
 		}
 		rejection, rejected := errors.AsType[*kerr.Error](err)
 		return rejected && !rejection.Retriable || errors.Is(err, errOtherWriter), err
@@ -97,6 +100,17 @@ func (w *writer) flush(ctx context.Context, partition int32) error {
 	w.buffered -= b.Bytes()
 	delete(w.batches, partition)
 	return nil
+}
+
+// watchRetries returns a function for the errors of one write. It names the cause once if they last.
+func (c *Cluster) watchRetries() func(error) {
+	started, noted := time.Now(), false
+	return func(err error) {
+		if !noted && time.Since(started) >= quietRetryTime {
+			noted = true
+			c.Note("still trying to write: %v", err)
+		}
+	}
 }
 
 // Retry repeats a request until it succeeds, its error is final, or a node has had time to restart.
