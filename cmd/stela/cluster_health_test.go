@@ -40,6 +40,7 @@ func TestHealthVerdict(t *testing.T) {
 		{strings.Replace(healthDocument("ready", 1, "1,2"), `"role": "draining"`, `"warnings": ["has no tier", "has no time"]`, 1), "1/1 - - has no tier; has no time", 0},
 		{strings.Replace(healthDocument("ready", 1, "1,2"), `"role": "draining"`, `"roundTripSeconds": 0.0604, "lagSeconds": 45.04`, 1), "1/1 60ms 45s -", 0},
 		{"{}", "not formed", 1},
+		{"{}", "feature level unknown", 1},
 		{"<html>", "HTTP address of a node", 1},
 	} {
 		s.expect(test.status, "", "cluster health --http "+fakeNode(t, "/v1/cluster/health", func() string { return test.body }), test.want)
@@ -63,6 +64,40 @@ func TestHealthWaits(t *testing.T) {
 	s.expect(1, "", "cluster health --http "+alone, "404")
 	s.expect(1, "", "cluster health --wait --timeout 300ms --http "+alone, "still not safe after 300ms")
 	s.expect(2, "", "cluster health -b "+alone, "add --http")
+}
+
+// silentNode accepts requests and never responds, like a frozen node. It calls gaveUp when a client stops waiting.
+func silentNode(t *testing.T, gaveUp func()) string {
+	node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		<-r.Context().Done()
+		gaveUp()
+	}))
+	t.Cleanup(node.Close)
+	return node.Listener.Addr().String()
+}
+
+func TestHealthDoesNotWaitForSilentNodes(t *testing.T) {
+	t.Parallel()
+	var gaveUp, askedLate atomic.Bool
+	silent := silentNode(t, func() { gaveUp.Store(true) })
+	survivor := fakeNode(t, "/v1/cluster/health", func() string {
+		askedLate.Store(gaveUp.Load())
+		return healthDocument("unreachable", -1, "1")
+	})
+	newShell(t).expect(1, "", "cluster health --http "+silent+","+survivor, "node 2 is unreachable")
+	if askedLate.Load() {
+		t.Error("the command asked the second node only after it had given up on the first")
+	}
+}
+
+func TestHealthExplainsALoginWithoutMajority(t *testing.T) {
+	t.Parallel()
+	survivor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, `{"type": "urn:stela:problem:stale-access-rules", "title": "the node cannot check access"}`, http.StatusServiceUnavailable)
+	}))
+	t.Cleanup(survivor.Close)
+	nodes := silentNode(t, func() {}) + "," + survivor.Listener.Addr().String()
+	newShell(t).expect(1, "", "cluster health --http "+nodes, "the node cannot check access", "use the administrator's certificate")
 }
 
 func TestHealthThroughARestart(t *testing.T) {

@@ -31,3 +31,20 @@ func TestStatusShowsVersionsAndHeldLevel(t *testing.T) {
 	silent := fakeNode(t, "/other", func() string { return "" })
 	s.expect(0, "", "cluster status --http "+silent, "feature level unknown")
 }
+
+// TestNodeWithoutMetadata restarts one of three killed nodes, which cannot apply its log without a leader.
+func TestNodeWithoutMetadata(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3)
+	c.StartAll()
+	s := shellAt(t, c.Cluster)
+	s.expect(0, "", "topic list")
+	s.expect(0, "", "topic create orders")
+	for number := 1; number <= 3; number++ {
+		c.Kill(number)
+	}
+	c.Start(1)
+	s.await("cluster health", "has no majority")
+	s.expect(1, "", "topic list", "does not know the topics")
+	s.expect(1, "", "cluster status", "healthy false", "does not know the topics")
+}

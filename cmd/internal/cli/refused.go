@@ -50,6 +50,8 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 		return command.WithHint(err, "check --user and its password, which an administrator can change with 'stela user set %s'", user)
 	case status != nil && status.Status == http.StatusUnauthorized:
 		return command.WithHint(err, needsLogin)
+	case status != nil && status.Kind == "stale-access-rules":
+		return command.WithHint(err, "if the cluster has no majority, use the administrator's certificate with --certs, and no other login")
 	case errors.Is(err, kerr.UnsupportedSaslMechanism) && user != "":
 		return command.WithHint(err, "the node may have no users: leave out --user")
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):

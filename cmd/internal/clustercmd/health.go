@@ -20,6 +20,8 @@ const (
 	healthEvery = 250 * time.Millisecond
 	// healthTimeout bounds one request. A node needs about a second if another one hangs.
 	healthTimeout = 5 * time.Second
+	// healthHeadStart is how long a node has to respond before the next one is asked too.
+	healthHeadStart = time.Second
 )
 
 // A healthReport is the part of /v1/cluster/health that is printed, and the verdict on it.
@@ -132,23 +134,51 @@ func (c *clusterHealth) run(ctx context.Context) error {
 
 // checkHealth returns the report of the first node that has one, and an error unless it is safe.
 func checkHealth(ctx context.Context, api *cli.NodeAPI) (*healthReport, error) {
-	var failure error
-	for _, address := range api.Named {
+	report, err := fetchHealth(ctx, api)
+	if err != nil {
+		return nil, err
+	}
+	if err = report.obstacle(); err != nil {
+		report.WaitsFor = err.Error()
+	}
+	report.Safe = err == nil
+	return report, err
+}
+
+// fetchHealth asks the nodes in their order. It does not wait long for one before it also asks the next,
+// because the report is needed most when the first addresses are silent.
+func fetchHealth(ctx context.Context, api *cli.NodeAPI) (*healthReport, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type response struct {
+		report *healthReport
+		err    error
+	}
+	responses := make(chan response, len(api.Named))
+	ask := func(address string) {
 		limited, cancel := context.WithTimeout(ctx, healthTimeout)
+		defer cancel()
 		report := &healthReport{}
 		_, err := api.GetJSON(limited, address, "/v1/cluster/health", report)
-		cancel()
-		switch {
-		case err == nil:
-			if err = report.obstacle(); err != nil {
-				report.WaitsFor = err.Error()
+		responses <- response{report, err}
+	}
+	var failure error
+	for unasked, failed := api.Named, 0; failed < len(api.Named); {
+		var headStart <-chan time.Time
+		if len(unasked) > 0 {
+			go ask(unasked[0]) // ends with ctx
+			unasked, headStart = unasked[1:], time.After(healthHeadStart)
+		}
+		select {
+		case <-headStart:
+		case r := <-responses:
+			if r.err == nil || cli.IsRejectedLogin(r.err) {
+				return r.report, r.err
 			}
-			report.Safe = err == nil
-			return report, err
-		case cli.IsRejectedLogin(err):
-			return nil, err
-		case failure == nil:
-			failure = err
+			// A node's own error tells more than a failed connection.
+			if failed++; failure == nil || cli.HTTPStatus(failure) == 0 && cli.HTTPStatus(r.err) != 0 {
+				failure = r.err
+			}
 		}
 	}
 	return nil, failure
@@ -218,6 +248,9 @@ func (r *healthReport) holders() (nodes []int32) {
 // addLevel adds a row with the feature level.
 func addLevel(t *command.Table, level uint32, holders []int32) {
 	text := fmt.Sprint(level)
+	if level == 0 { // The node has no metadata yet.
+		text = "unknown"
+	}
 	if len(holders) > 0 {
 		var names []string
 		for _, node := range holders {

@@ -51,10 +51,11 @@ func newClusterStatus(g *cli.Globals) *cobra.Command {
 		Use:   "status",
 		Short: "Show the nodes of a cluster and whether all partitions are served",
 		Long: `Show the nodes of a cluster, and whether every partition has a leader and all of
-its replicas. The exit status is 1 if a partition has no leader. If the node at
---http is not ready, the output says what it is waiting for. That node also tells
-each node's version, the feature level and the nodes that hold it, and the
-progress of nodes that are joining, draining or leaving.`,
+its replicas. The exit status is 1 if a partition has no leader, or if the node
+does not know the topics yet. If the node at --http is not ready, the output
+says what it is waiting for. That node also tells each node's version, the
+feature level and the nodes that hold it, and the progress of nodes that are
+joining, draining or leaving.`,
 		Example: "  stela cluster status -b 127.0.0.1:9093 --http 127.0.0.1:9645",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -77,6 +78,11 @@ func printClusterStatus(ctx context.Context, g *cli.Globals, cl *kgo.Client, ask
 	}
 	reachable := findReachable(ctx, metadata.Brokers.NodeIDs(), func(node int32) kmsg.Requestor { return cl.Broker(int(node)) })
 	status := summarize(metadata, reachable)
+	var incomplete error // The rest of the status is still worth printing.
+	if status.Topics == 0 {
+		incomplete = command.ConfirmNoTopics(ctx, cl)
+		status.Healthy = status.Healthy && incomplete == nil
+	}
 	if askNode { // the metadata may be old if the node has no leader
 		config, err := g.LibraryConfig()
 		if err != nil {
@@ -94,7 +100,7 @@ func printClusterStatus(ctx context.Context, g *cli.Globals, cl *kgo.Client, ask
 	if status.Leaderless > 0 {
 		return command.WithHint(fmt.Errorf("%d of %d partitions have no leader", status.Leaderless, status.Partitions), "start the missing nodes")
 	}
-	return nil
+	return incomplete
 }
 
 // findReachable asks the nodes in parallel. A hung node accepts connections, so it takes a timeout to tell.

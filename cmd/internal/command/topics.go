@@ -9,7 +9,23 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// ConfirmNoTopics returns an error if a list of topics may be empty only because the node has not caught up since its
+// start. Such a list has no place for an error, so this asks for a topic by an unknown id.
+func ConfirmNoTopics(ctx context.Context, node kmsg.Requestor) error {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte{0: 0xff}}}
+	response, err := request.RequestWith(ctx, node)
+	if err != nil {
+		return fmt.Errorf("list topics: %w", err)
+	}
+	if len(response.Topics) == 1 && response.Topics[0].ErrorCode == kerr.LeaderNotAvailable.Code {
+		return WithHint(errors.New("the node does not know the topics, because it has not caught up since its start"), "'stela cluster health' says what it is waiting for")
+	}
+	return nil
+}
 
 // ListTopics returns all topics, sorted by name.
 func ListTopics(ctx context.Context, adm *kadm.Client, internal bool) ([]kadm.TopicDetail, error) {

@@ -29,6 +29,9 @@ func newTopicList(g *cli.Globals) *cobra.Command {
 			defer cl.Close()
 			adm := command.NewAdmin(cl)
 			details, err := command.ListTopics(cmd.Context(), adm, false)
+			if err == nil && len(details) == 0 {
+				err = command.ConfirmNoTopics(cmd.Context(), cl)
+			}
 			if err != nil {
 				return err
 			}
