@@ -132,6 +132,67 @@ func TestReleaseThatParksStoredEventsIsRejected(t *testing.T) {
 	})
 }
 
+// dividing is a release whose read model fails on a sale at one price.
+func dividing(build string, badPrice int, more ...func(*ReadModel[int])) auction {
+	return auction{build: build, projects: func(m *ReadModel[int]) {
+		Project(m, "lots", "sold", nil, func(sum *int, e sale) { *sum /= e.Price - badPrice })
+		for _, declare := range more {
+			declare(m)
+		}
+	}}
+}
+
+func TestStreamsThatAreParkedAlreadyBlockNoRelease(t *testing.T) {
+	withIndex := func(m *ReadModel[int]) { Index(m, "by-sum", func(sum int) (string, int) { return "all", sum }) }
+	withGym(t, func(g *gym) {
+		g.must(g.deploy(0, dividing("bug", 1), false))
+		g.appendTo("lots", "a", "sold", `{"Price":1,"Note":""}`)
+		g.appendTo("lots", "b", "sold", `{"Price":2,"Note":""}`)
+		time.Sleep(5 * time.Second)
+		g.expectPlan(dividing("next", 1), "status 0", "park their streams (1, ")
+		g.expectPlan(dividing("next", 1, withIndex), "status 0")
+		g.expectPlan(dividing("other bug", 2), "status 1", "c.AcceptParkedStreams(1)")
+
+		// The record of the replaced instance stays in the log, and must not excuse the bug's return.
+		g.must(g.deploy(0, dividing("fix", 0, withIndex), false))
+		time.Sleep(5 * time.Second)
+		g.expectPlan(dividing("relapse", 1, withIndex), "status 1")
+		g.expectPlan(dividing("bug", 1), "status 0", "park their streams (1, ")
+		g.must(g.deploy(0, dividing("bug", 1), true))
+	})
+}
+
+func TestPlanCountsTheInputsOfAReactionThatReturns(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, between []string
+		missed         int // the inputs that it catches up on
+	}{
+		"its topic was not read":           {[]string{"paid"}, nil, 2},
+		"it has its own checkpoints":       {[]string{"refunded"}, []string{"refunded"}, 2},
+		"shared checkpoints have moved on": {[]string{"paid", "refunded"}, []string{"refunded"}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGym(t, func(g *gym) {
+				g.must(g.deploy(0, g.mailing(nil, c.first...), false))
+				g.must(g.deploy(0, g.mailing(nil, "paid", "refunded"), true))
+				g.storePayments()
+				g.expectReceipts(4)
+				g.must(g.deploy(0, g.mailing(nil, c.between...), true))
+				for range 2 {
+					g.appendTo("payments", "ann", "paid", `{"ID":"a","Call":"","Cents":1,"At":"2000-01-01T00:00:00Z"}`)
+				}
+				g.expectReceipts(4)
+				plan := g.plan(g.mailing(nil, "paid", "refunded"))
+				if !strings.Contains(plan, "status 0") || strings.Count(plan, "may start calls") != min(c.missed, 1) || c.missed > 0 && !strings.Contains(plan, "may start calls (2, ") {
+					t.Errorf("with %d inputs to catch up on, the plan is\n%s", c.missed, plan)
+				}
+				g.must(g.deploy(0, g.mailing(nil, "paid", "refunded"), true))
+				g.expectReceipts(4 + c.missed)
+			})
+		})
+	}
+}
+
 func TestReadModelOnATopicWithARetentionIsRejected(t *testing.T) {
 	const accept = `m.AcceptRetention("sales")`
 	view := func(declare func(*ReadModel[int]), topics ...string) auction {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/web"
@@ -78,10 +79,12 @@ func TestPlanOfARequiredMember(t *testing.T) {
 				h.must(h.deploy(0, before, false))
 				h.awaitInvoices(func(s Status) bool { return s.Appended == 1 })
 				h.stop(0)
-				if plan := h.plan(tipping[tipWithNote](nil)); !strings.HasSuffix(plan, "status 0\n") {
+				if plan := h.plan(tipping[tipWithNote](nil)); !strings.HasSuffix(plan, "status 1\n") || !strings.Contains(plan, "omitempty") {
 					h.t.Errorf("without waiting inputs, the plan is %s", plan)
 				}
 				h.appendForeign("tips", "b", "given", `{"Cents":1}`)
+				time.Sleep(time.Second)
+				h.appendForeign("tips", "c", "given", `{"Cents":1,"Note":""}`)
 				if plan := h.plan(tipping[tipWithNote](nil)); !strings.HasSuffix(plan, "status 1\n") || !strings.Contains(plan, "lack Note") || !strings.Contains(plan, "omitempty") {
 					h.t.Errorf("with a waiting input, the plan is %s", plan)
 				}
@@ -93,14 +96,65 @@ func TestPlanOfARequiredMember(t *testing.T) {
 	}
 }
 
+// The writer has added the member, so its rollback would make the reaction park all new inputs.
+func TestMemberThatOlderEventsLackIsOptionalAtFirst(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.appendForeign("tips", "a", "given", `{"Cents":1}`)
+		time.Sleep(time.Second)
+		g.appendForeign("tips", "b", "given", `{"Cents":1,"Note":""}`)
+		g.must(g.deploy(0, tipping[nudge](nil), false))
+		g.awaitInvoices(func(s Status) bool { return s.Appended == 2 })
+		g.stop(0)
+		g.expectPlan(tipping[tip](nil), "status 0")
+		g.expectPlan(tipping[tipWithNote](nil), "status 1", "lack Note", "omitempty")
+		g.expectRejection(tipping[tipWithNote](nil), true, "omitempty")
+		g.must(g.deploy(0, tipping[tipWithTag](nil), true))
+		g.expectPlan(tipping[tipWithNote](nil), "status 0", "lack Note, so their writer must not be rolled back")
+	})
+}
+
+// No tip is stored, so only the writer's declaration shows what its instances append during the rollout.
+func TestReactionNeedsAMemberThatTheRunningWriterLacks(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.roll(tippingLots[tip, tip](), false)
+		g.sell(func() {})
+		apart := tippingLots[tip, tipWithNote]()
+		apart.arrange = func(all []Component) []Component { return all[1:2] }
+		for _, release := range []auction{tippingLots[tipWithNote, tipWithNote](), apart} {
+			g.expectPlan(release, "status 1", "the running release of lots", "omitempty")
+		}
+		g.expectPlan(tippingLots[tipWithTag, tipWithTag](), "status 0")
+		g.roll(tippingLots[tipWithNote, tip](), true)
+		g.expectPlan(tippingLots[tipWithNote, tipWithNote](), "status 0")
+		g.expectPlan(apart, "status 0")
+	})
+}
+
+// A rollback cannot add a tag, and brings back a writer that has the member.
+func TestRollbackToARequiredMember(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.must(g.deploy(0, tippingLots[tipWithNote, tipWithNote](), false))
+		g.must(g.deploy(0, tippingLots[tip, tip](func(c *Entity[soldLot]) { c.RetireMember("tipped", "Note") }), true))
+		g.appendTo("lots", "a", "tipped", `{"Cents":1}`)
+		g.awaitInvoices(func(s Status) bool { return s.Appended == 1 })
+		g.stop(0)
+		g.expectPlan(tippingLots[tipWithNote, tipWithNote](), "status 0")
+	})
+}
+
+// tippingLots is a release in which the lots declare a tip as W, and the invoices read it as R.
+func tippingLots[W, R any](more ...func(*Entity[soldLot])) auction {
+	return auction{
+		sells: sellingAs("sold", append(more, func(c *Entity[soldLot]) { Event(c, "tipped", func(*soldLot, W) {}) })...),
+		after: func(c *Entity[invoice]) {
+			On(c, "lots", "tipped", nil, func(d *Decider, _ invoice, _ R) error { return d.Append(payment{}) })
+		},
+	}
+}
+
 func TestPlanNamesAMemberThatItsWriterOmits(t *testing.T) {
 	withHouse(t, func(h *house) {
-		var release auction
-		release.sells = sellingAs("sold", func(c *Entity[soldLot]) { Event(c, "tipped", func(*soldLot, tipWithTag) {}) })
-		release.after = func(c *Entity[invoice]) {
-			On(c, "lots", "tipped", nil, func(*Decider, invoice, tipWithNote) error { return nil })
-		}
-		if plan := h.plan(release); !strings.Contains(plan, "leaves out a zero Note") {
+		if plan := h.plan(tippingLots[tipWithTag, tipWithNote]()); !strings.Contains(plan, "leaves out a zero Note") {
 			h.t.Errorf("the plan is %s", plan)
 		}
 	})

@@ -1,6 +1,8 @@
 package checkpoints
 
 import (
+	"bytes"
+	"encoding/json"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -20,7 +22,7 @@ const (
 	Stopped    = "stopped"
 )
 
-// An Instance is what one instance says about itself, for the console. No service relies on it. A reader of
+// An Instance is what one instance says about itself, for the console and the check of a release. A reader of
 // the checkpoint topic may lack Read on the service's topic, so it must never name a stream, a request or an error.
 type Instance struct {
 	ID        string    `json:"id"` // for an entity, also a part of its client id in the group
@@ -60,14 +62,43 @@ type Condition struct {
 	FailingTimers int   `json:"failingTimers,omitempty"`
 }
 
+// An announcement is the record of an Instance. It stays encoded, because a running service needs only its time.
+type announcement struct {
+	time  time.Time
+	value []byte
+}
+
 func (l *Log) applyInstance(id string, r *client.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if r.Value == nil {
 		delete(l.instances, id)
 	} else {
-		l.instances[id] = r.Time
+		l.instances[id] = announcement{r.Time, bytes.Clone(r.Value)}
 	}
+}
+
+// ParkedEvents returns Instance.Parked of all instances that have the build which started last.
+func (l *Log) ParkedEvents() map[state.RecordPosition]bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var newest Instance
+	byBuild := map[string][]state.RecordPosition{}
+	for _, last := range l.instances {
+		var entry Entry
+		if json.Unmarshal(last.value, &entry) != nil || entry.Instance == nil {
+			continue
+		}
+		i := entry.Instance
+		if byBuild[i.Build] = append(byBuild[i.Build], i.Parked...); !i.StartedAt.Before(newest.StartedAt) {
+			newest = *i
+		}
+	}
+	parked := map[state.RecordPosition]bool{}
+	for _, position := range byBuild[newest.Build] {
+		parked[position] = true
+	}
+	return parked
 }
 
 // ForgetInstances returns the entries that delete the instances which have written nothing since a time. Without
@@ -76,7 +107,7 @@ func (l *Log) ForgetInstances(since time.Time) (entries []Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for id, last := range l.instances {
-		if last.Before(since) {
+		if last.time.Before(since) {
 			entries = append(entries, Entry{Forget: id})
 			delete(l.instances, id)
 		}

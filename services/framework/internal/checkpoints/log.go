@@ -27,7 +27,7 @@ type Log struct {
 	seen        map[int32]time.Time // when each checkpoint was read
 	bases       map[Track]*Basis
 	reached     map[Track]client.Offsets // Entry.Reached
-	instances   map[string]time.Time     // of each one's last record
+	instances   map[string]announcement  // each one's last record
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
 	loss        Loss
@@ -43,7 +43,7 @@ func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
-		bases: map[Track]*Basis{}, reached: map[Track]client.Offsets{}, instances: map[string]time.Time{},
+		bases: map[Track]*Basis{}, reached: map[Track]client.Offsets{}, instances: map[string]announcement{},
 	}
 }
 

@@ -109,11 +109,11 @@ func Compare(p Program) []Findings {
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
 				c.reportNew(p)
-				c.reportPastEvents()
+				c.reportPastEvents(p)
 			}
 		}
 		c.compareConditions()
-		c.compareParked(p.IsPlan)
+		c.compareParked(p)
 		c.findings = append(c.findings, c.CheckRetention(c.Retention)...)
 		for _, writer := range p.Components {
 			c.compareWithWriter(writer)

@@ -97,6 +97,8 @@ type Probe struct {
 	Newest bool
 	// Skipped selects the events that a reaction will never read instead.
 	Skipped bool
+	// All selects all stored events instead.
+	All bool
 	// Unreadable selects the events that the new release cannot decode.
 	Unreadable bool
 	// An event matches only if it has one of the members in has, and lacks one of those in lacks. Either may be empty.
@@ -107,9 +109,10 @@ type Probe struct {
 
 	Effect string
 	Fact   Fact
-	// These two are for Parked. changed has the event types that the previous release has declared otherwise, or not at all.
-	changed  []string
-	accepted int64
+	// These three are for Parked. changed has the event types that the previous release has declared otherwise, or not at all.
+	// known is the part of Count that the running instances have parked already.
+	changed         []string
+	accepted, known int64
 
 	// These are the results. Example is a stream, and IsPartial says that some records were not read.
 	Count     int64

@@ -7,10 +7,10 @@ import (
 
 // compareParked rejects a release that cannot fold stored events, because their streams would get 503. No declaration
 // shows that a fold has changed, so a plan always folds them. A start does so only for a changed release that refolds.
-func (c *comparison) compareParked(isPlan bool) {
+func (c *comparison) compareParked(p Program) {
 	now := c.Release
 	refolds := len(c.Past) > 0 && !c.IsDeployed() && (now.Version == 0 || now.refoldReason(c.latest()) != "")
-	if c.Trimmed || c.IsExternal || now.Rows == "" || !isPlan && !refolds {
+	if c.Trimmed || c.IsExternal || now.Rows == "" || !p.IsPlan && !refolds {
 		return
 	}
 	topics := c.ProjectedTopics()
@@ -23,7 +23,8 @@ func (c *comparison) compareParked(isPlan bool) {
 			probe.changed, probe.accepted = now.changedTypes(c.latest(), topic), max(probe.accepted, c.latest().AcceptsParked)
 		}
 		text := "the release cannot fold stored events of topic " + topic + ", so it would park their streams"
-		if len(c.Past) == 0 && (now.Topic == "" || c.isNew()) { // No caller depends on them yet.
+		// No caller depends on the streams of a new component yet, and a rollback cannot add the line that accepts them.
+		if len(c.Past) == 0 && (now.Topic == "" || c.isNew()) || p.HasRunBefore() {
 			c.noteIf(probe, "%s", text)
 		} else {
 			c.rejectIf(probe, text, "")
@@ -56,10 +57,14 @@ func (d Description) foldedTypes(topic string) map[string]Event {
 }
 
 // AddParked counts a stream, given its first parked event. If the event does not fit a declaration that the previous
-// release had too, that release has parked it as well, and it must not block every deployment.
-func (p *Probe) AddParked(stream, eventType string, isReadable bool) {
-	if isReadable || slices.Contains(p.changed, eventType) {
-		p.Add(1, stream)
+// release had too, that release has parked it as well, and it must not block every deployment. Nor must an event
+// that isKnown, which a running instance has reported as parked.
+func (p *Probe) AddParked(stream, eventType string, isReadable, isKnown bool) {
+	if !isReadable && !slices.Contains(p.changed, eventType) {
+		return
+	}
+	if p.Add(1, stream); isKnown {
+		p.known++
 	}
 }
 
@@ -68,7 +73,7 @@ func (p *Probe) AddParked(stream, eventType string, isReadable bool) {
 func (f Finding) weighParked() Finding {
 	switch p := f.If; {
 	case p == nil || p.Fact != Parked || f.Verdict != Rejected:
-	case p.Count <= p.accepted:
+	case p.Count <= max(p.accepted, p.known):
 		f.Verdict = Safe
 	default:
 		f.Remedy = fmt.Sprintf("correct the fold, or add c.AcceptParkedStreams(%d) if they may get 503", p.Count)

@@ -77,7 +77,7 @@ func (c *comparison) compareStarts(p Program) {
 
 // reportPastEvents says what a new or changed reader makes of the stored events. No comparison can rule out that
 // another service, or this one under another name, has already made the calls for them.
-func (c *comparison) reportPastEvents() {
+func (c *comparison) reportPastEvents(p Program) {
 	var previous Description
 	if len(c.Past) > 0 {
 		previous = c.latest()
@@ -93,17 +93,15 @@ func (c *comparison) reportPastEvents() {
 		isNew := !slices.ContainsFunc(c.Past, func(old Description) bool { _, found := old.read(r.Input); return found })
 		goesBack := r.Start != nil && (isNew || was.Start == nil || r.Start.Before(*was.Start))
 		switch {
-		case c.Release.Topic != "" && goesBack:
-			c.reportRequired(Read{}, r)
 		case c.Release.Topic != "":
-			c.reportRequired(was, r)
+			c.reportRequired(p, was, r, goesBack)
 		case !wasRead || !was.equal(r.Event):
 			c.reportMissing(r.Input, r.Event)
 		}
 		if c.Release.Topic != "" && (isNew || goesBack) {
 			c.noteIf(&Probe{Input: r.Input, Skipped: true}, "unless this release or a later one has c.StartAt(%q, %q, time.Time{}), that reaction skips stored inputs", r.Topic, r.Type)
 		}
-		if goesBack || !c.hasRead(r.Topic) {
+		if goesBack || !wasRead { // A reaction that returns may catch up on the time without it.
 			c.reportCalls(r.Input)
 		}
 	}
@@ -168,7 +166,7 @@ func (c *comparison) compareOutsideWriters(p Program) {
 	for _, r := range c.Release.Reads {
 		was, _ := previous.read(r.Input)
 		r.Members = slices.DeleteFunc(slices.Clone(r.Members), func(member string) bool { return slices.Contains(was.Members, member) })
-		isInside := slices.ContainsFunc(p.Components, func(writer Component) bool { return writer.Release.Topic == r.Topic })
+		_, isInside := writerOf(p.Components, r.Topic)
 		if previous.partial || r.Custom || len(r.Members) == 0 || isInside || c.Records[r.Topic] == 0 {
 			continue
 		}

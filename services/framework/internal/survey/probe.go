@@ -146,7 +146,7 @@ func (e *eventProbes) beginReactions(topic string, retained topicRange) client.O
 			c, _ := e.checkpoints.Checkpoint(checkpoints.Track{Partition: partition, Reaction: track})
 			at = progress.Min(at, c.Offsets)
 		}
-		if e.waiting[p.Type], from = at, progress.Min(from, at); p.Skipped {
+		if e.waiting[p.Type], from = at, progress.Min(from, at); p.Skipped || p.All {
 			from = progress.Min(from, nil)
 		}
 	}
@@ -161,7 +161,7 @@ func (e *eventProbes) isWaiting(eventType string, r *client.Record) bool {
 }
 
 func (e *eventProbes) visit(r *client.Record) {
-	eventType := e.match(r, func(p *deploy.Probe) bool { return p.Skipped != e.isWaiting(p.Type, r) })
+	eventType := e.match(r, func(p *deploy.Probe) bool { return p.All || p.Skipped != e.isWaiting(p.Type, r) })
 	if _, isInput := e.waiting[eventType]; isInput && !r.Time.Before(e.newest[eventType].Time) {
 		e.newest[eventType] = *r
 	}

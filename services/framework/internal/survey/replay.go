@@ -23,12 +23,13 @@ func (n *inspection) replay(topic string, partition topicRange, read func(func(*
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	dropped := n.checkpoints.DroppedEvents(func(string) string { return partition.id })
-	decode := n.component.Decoder(topic)
+	decode, known := n.component.Decoder(topic), n.checkpoints.ParkedEvents()
 	return n.component.Replay(Partition{Topic: topic, Database: database, Dropped: dropped, Read: read}, func(first *client.Record) {
 		e, isEvent := decode(*first)
 		eventType, _ := first.LastHeader(event.HeaderType)
+		isKnown := known[state.RecordPosition{Topic: topic, Partition: first.Partition, Offset: first.Offset}]
 		for _, p := range probes {
-			p.AddParked(string(first.Key), string(eventType), isEvent && e.IsReadable)
+			p.AddParked(string(first.Key), string(eventType), isEvent && e.IsReadable, isKnown)
 		}
 	})
 }
