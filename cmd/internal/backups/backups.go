@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"path"
 	"path/filepath"
 	"strings"
@@ -113,14 +112,9 @@ func OpenTier(location string, getenv func(string) (string, bool)) (t server.Tie
 // RestoreScratch restores the point into a new directory below parent, or below the temporary directory
 // if parent is "". Cold records stay in the backup. The caller removes the directory with the function.
 func (r Request) RestoreScratch(ctx context.Context, parent string) (restored offline.Config, point *backup.Point, remove func(), err error) {
-	dir, err := os.MkdirTemp(parent, "stela-restore-")
+	dir, remove, err := newScratch(ctx, parent, r.Progress)
 	if err != nil {
 		return restored, nil, nil, fmt.Errorf("create a directory for the restore: %w", err)
-	}
-	remove = func() {
-		if err := os.RemoveAll(dir); err != nil {
-			fmt.Fprintf(r.Progress, "warning: delete %s by hand: %v\n", dir, err)
-		}
 	}
 	if r.Unerased == nil {
 		r.Unerased = new(func(topic string, e backup.Erasure) error {

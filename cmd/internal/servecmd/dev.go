@@ -16,11 +16,14 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/tempdir"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server"
 )
 
 const (
+	// devPrefix begins the name of a development node's temporary data directory.
+	devPrefix = "stela-dev-"
 	// devReadyInterval is how often a development node checks whether it is ready. Every test waits for that.
 	devReadyInterval = 5 * time.Millisecond
 	// devStartTimeout bounds the whole start, so that a test fails instead of waiting for a full disk.
@@ -56,11 +59,11 @@ func (c *serve) runDev(cmd *cobra.Command) (err error) {
 		c.directIO = false // The page cache is shared, whereas each node would fill a recent cache of its own.
 	}
 	if command.SourceOf(cmd.Flag("data")) == command.Unset {
-		if c.temporary, err = newTemporaryData(os.TempDir()); err != nil {
+		if c.temporary, err = tempdir.New(os.TempDir(), devPrefix); err != nil {
 			return command.WithHint(err, "set TMPDIR to a writable directory, or name one with --data")
 		}
-		defer func() { err = errors.Join(err, c.temporary.remove()) }()
-		c.data = c.temporary.path
+		defer func() { err = errors.Join(err, c.temporary.Remove()) }()
+		c.data = c.temporary.Path
 	}
 	if err := cmp.Or(c.checkContainer(cmd), c.applySecure(cmd)); err != nil {
 		return err
@@ -174,7 +177,7 @@ func (c *serve) announceDev(ctx context.Context, node *server.Server, config ser
 func (c *serve) exit(status int) {
 	if c.temporary != nil {
 		time.AfterFunc(time.Second, func() { os.Exit(status) }) // The disk may hang.
-		_ = c.temporary.remove()                                // The next development node deletes what is left.
+		_ = c.temporary.Remove()                                // The next development node deletes what is left.
 	}
 	os.Exit(status)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/tempdir"
 	"github.com/stela-db/stela/internal/schemas/evolution"
 	"github.com/stela-db/stela/internal/schemas/formats"
 	"github.com/stela-db/stela/internal/sleep"
@@ -65,8 +66,8 @@ type serve struct {
 	diagnostics diagnostics
 	registry    cli.RegistryFlags
 
-	temporary *temporaryData // the data directory if it must be deleted at the exit, or else nil
-	onReady   func()         // ends the time limit of a development node's start
+	temporary *tempdir.Dir // the data directory if it must be deleted at the exit, or else nil
+	onReady   func()       // ends the time limit of a development node's start
 }
 
 // diagnostics has the flags for logging and profiling.
@@ -292,8 +293,8 @@ func (c *serve) runOnce(ctx context.Context) error {
 		return err
 	}
 	if c.temporary == nil {
-		if err := keepNamedData(config.Data); err != nil {
-			return err
+		if err := tempdir.Keep(config.Data, devPrefix); err != nil {
+			return ExplainServe(err)
 		}
 	}
 	if c.secure {

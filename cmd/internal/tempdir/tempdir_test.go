@@ -1,4 +1,4 @@
-package servecmd
+package tempdir
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 )
 
 func TestOnlyAbandonedDataIsRemoved(t *testing.T) {
+	const prefix = "stela-dev-"
 	must := func(t *testing.T, err error) {
 		t.Helper()
 		if err != nil {
@@ -23,7 +24,7 @@ func TestOnlyAbandonedDataIsRemoved(t *testing.T) {
 			mark, err := lockMark(path)
 			must(t, err)
 			t.Cleanup(func() { mark.Close() })
-			if err := keepNamedData(path); err == nil || !strings.Contains(err.Error(), "is in use") {
+			if err := Keep(path, prefix); err == nil || !strings.Contains(err.Error(), "is in use") {
 				t.Errorf("naming it: %v", err)
 			}
 			return path
@@ -35,18 +36,18 @@ func TestOnlyAbandonedDataIsRemoved(t *testing.T) {
 			return path
 		},
 		"named": func(t *testing.T, path string) string {
-			must(t, keepNamedData(path+"/"))
+			must(t, Keep(path+"/", prefix))
 			return path
 		},
 		"named through a link": func(t *testing.T, path string) string {
 			link := filepath.Join(t.TempDir(), "data")
 			must(t, os.Symlink(path, link))
-			must(t, keepNamedData(link))
+			must(t, Keep(link, prefix))
 			return path
 		},
 		"named as the working directory": func(t *testing.T, path string) string {
 			t.Chdir(path)
-			must(t, keepNamedData("."))
+			must(t, Keep(".", prefix))
 			return path
 		},
 		"renamed": func(t *testing.T, path string) string {
@@ -65,23 +66,23 @@ func TestOnlyAbandonedDataIsRemoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			parent := t.TempDir()
-			var killed [2]*temporaryData
+			var killed [2]*Dir
 			for i := range killed {
 				var err error
-				killed[i], err = newTemporaryData(parent)
+				killed[i], err = New(parent, prefix)
 				must(t, err)
-				must(t, os.WriteFile(filepath.Join(killed[i].path, "identity"), nil, 0o600))
+				must(t, os.WriteFile(filepath.Join(killed[i].Path, "identity"), nil, 0o600))
 			}
 			must(t, errors.Join(killed[0].mark.Close(), killed[1].mark.Close()))
-			kept := keep(t, killed[0].path)
+			kept := keep(t, killed[0].Path)
 
-			next, err := newTemporaryData(parent)
+			next, err := New(parent, prefix)
 			must(t, err)
-			must(t, next.remove())
+			must(t, next.Remove())
 			if _, err := os.Stat(filepath.Join(kept, "identity")); err != nil {
 				t.Errorf("the data is gone: %v", err)
 			}
-			for _, path := range []string{killed[1].path, next.path} {
+			for _, path := range []string{killed[1].Path, next.Path} {
 				if _, err := os.Stat(path); err == nil {
 					t.Errorf("%s is still there", path)
 				}

@@ -1,4 +1,5 @@
-package servecmd
+// Package tempdir creates temporary directories that a later process deletes if their owner is killed.
+package tempdir
 
 import (
 	"errors"
@@ -14,24 +15,21 @@ import (
 	"github.com/stela-db/stela/log"
 )
 
-const (
-	temporaryPrefix = "stela-dev-"
-	// temporaryMark is the file that allows the deletion of a data directory. It contains the directory's
-	// name, so that a copy or a renamed directory stays. The directory's node holds a lock on it, which the
-	// kernel releases even after SIGKILL.
-	temporaryMark = "temporary"
-)
+// temporaryMark is the file that allows the deletion of a directory. It contains the directory's name, so
+// that a copy or a renamed directory stays. The directory's process holds a lock on it, which the kernel
+// releases even after SIGKILL.
+const temporaryMark = "temporary"
 
-// temporaryData is a data directory that a development node has created for itself.
-type temporaryData struct {
-	path string
+// A Dir is a directory that this process has created for itself.
+type Dir struct {
+	Path string
 	mark *os.File // locked while it is open
 }
 
-// newTemporaryData creates a directory in parent, and deletes those that killed nodes have left there.
-func newTemporaryData(parent string) (*temporaryData, error) {
-	removeAbandonedData(parent)
-	path, err := os.MkdirTemp(parent, temporaryPrefix)
+// New creates a directory in parent, and deletes those with the same prefix that killed processes have left there.
+func New(parent, prefix string) (*Dir, error) {
+	removeAbandoned(parent, prefix)
+	path, err := os.MkdirTemp(parent, prefix)
 	if err != nil {
 		return nil, fmt.Errorf("create a temporary data directory: %w", err)
 	}
@@ -39,30 +37,30 @@ func newTemporaryData(parent string) (*temporaryData, error) {
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(path))
 	}
-	d := &temporaryData{path: path, mark: mark}
-	// Another node that is starting may hold the lock for a moment. It leaves the directory alone, since the mark is empty.
+	d := &Dir{Path: path, mark: mark}
+	// Another process that is starting may hold the lock for a moment. It leaves the directory alone, since the mark is empty.
 	if err = syscall.Flock(int(mark.Fd()), syscall.LOCK_EX); err == nil {
 		_, err = mark.WriteString(filepath.Base(path))
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("mark %s as temporary: %w", path, err), d.remove())
+		return nil, errors.Join(fmt.Errorf("mark %s as temporary: %w", path, err), d.Remove())
 	}
 	return d, nil
 }
 
-// remove deletes the directory. The mark goes last, so that a later node finishes an interrupted deletion.
-func (d *temporaryData) remove() error {
+// Remove deletes the directory. The mark goes last, so that a later process finishes an interrupted deletion.
+func (d *Dir) Remove() error {
 	defer d.mark.Close()
-	entries, _ := os.ReadDir(d.path) // RemoveAll reports the same problems.
+	entries, _ := os.ReadDir(d.Path) // RemoveAll reports the same problems.
 	for _, entry := range entries {
 		if entry.Name() == temporaryMark {
 			continue
 		}
-		if err := os.RemoveAll(filepath.Join(d.path, entry.Name())); err != nil {
+		if err := os.RemoveAll(filepath.Join(d.Path, entry.Name())); err != nil {
 			return fmt.Errorf("delete the temporary data: %w", err)
 		}
 	}
-	return os.RemoveAll(d.path)
+	return os.RemoveAll(d.Path)
 }
 
 // lockMark opens and locks the mark of a directory. It fails with EWOULDBLOCK if another process holds the lock.
@@ -83,12 +81,12 @@ func marks(mark *os.File, path string) bool {
 	return err == nil && string(name) == filepath.Base(path)
 }
 
-// removeAbandonedData deletes this user's temporary directories in parent whose nodes are gone. Errors are
-// ignored, because they must not keep a new node from starting.
-func removeAbandonedData(parent string) {
+// removeAbandoned deletes this user's temporary directories in parent whose processes are gone. Errors are
+// ignored, because they must not keep a new process from starting.
+func removeAbandoned(parent, prefix string) {
 	entries, _ := os.ReadDir(parent)
 	for _, entry := range entries {
-		if entry.IsDir() && strings.HasPrefix(entry.Name(), temporaryPrefix) && isOwn(entry) {
+		if entry.IsDir() && strings.HasPrefix(entry.Name(), prefix) && isOwn(entry) {
 			removeIfAbandoned(filepath.Join(parent, entry.Name()))
 		}
 	}
@@ -115,13 +113,13 @@ func removeIfAbandoned(path string) {
 	// A command such as 'stela recover' may be using the directory.
 	if lock, err := log.OSFS().Lock(filepath.Join(path, "LOCK")); err == nil {
 		defer lock.Close()
-		_ = (&temporaryData{path: path, mark: mark}).remove()
+		_ = (&Dir{Path: path, mark: mark}).Remove()
 	}
 }
 
-// keepNamedData makes sure that no node deletes a directory that the user has named, even if a killed
-// development node has left it behind.
-func keepNamedData(path string) error {
+// Keep makes sure that New never deletes a data directory that the user has named, even if a killed
+// process has left it behind.
+func Keep(path, prefix string) error {
 	// The node creates a directory that is missing, and reports other problems with its path.
 	if absolute, err := filepath.Abs(path); err == nil {
 		path = absolute
@@ -129,7 +127,7 @@ func keepNamedData(path string) error {
 	if resolved, err := filepath.EvalSymlinks(path); err == nil {
 		path = resolved
 	}
-	if !strings.HasPrefix(filepath.Base(path), temporaryPrefix) {
+	if !strings.HasPrefix(filepath.Base(path), prefix) {
 		return nil
 	}
 	mark, err := lockMark(path)
@@ -137,7 +135,7 @@ func keepNamedData(path string) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err != nil:
-		return ExplainServe(fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", path, err))
+		return fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", path, err)
 	}
 	defer mark.Close()
 	if !marks(mark, path) {
