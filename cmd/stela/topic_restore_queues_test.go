@@ -40,7 +40,7 @@ func TestTopicRestoreRepeatsNoFinishedJob(t *testing.T) {
 	s.expect(0, "", "topic delete jobs")
 	s.expect(0, "", "topic create jobs -p 1")
 	s.expect(0, "", "queue alter workers -t jobs")
-	s.expect(1, "", restore, "would repeat finished jobs", "--append")
+	s.expect(1, "", restore, "has been created again", "--append")
 	s.expect(0, "", restore+" --append", "imported 2", "left out as finished 2")
 	wantJobs("workers", "2")
 
@@ -64,11 +64,11 @@ func TestTopicRestoreNamesThePermissionsForQueues(t *testing.T) {
 
 	s.expect(0, "", "acl allow ops read write create alter-configs --topic jobs")
 	s.expect(0, "", "acl allow ops read create --topic dlq.workers")
-	s.expect(0, "", "acl allow ops read --group workers")
-	s.expect(1, "", restore, `needs DescribeConfigs on group "workers"`)
-	s.expect(0, "", "acl allow ops describe-configs --group workers")
-	s.expect(1, "", restore, `needs AlterConfigs on group "workers"`)
-	s.expect(0, "", "acl allow ops alter-configs --group workers")
+	for _, needed := range [][2]string{{"Read", "read"}, {"DescribeConfigs", "describe-configs"}, {"AlterConfigs", "alter-configs"}} {
+		s.expect(1, "", restore, "needs "+needed[0]+` on group "workers"`)
+		s.expect(1, "", "topic describe jobs")
+		s.expect(0, "", "acl allow ops "+needed[1]+" --group workers")
+	}
 	s.expect(0, "", restore, "groups and queues workers")
 	s.expect(0, "", "queue receive workers -n 1", "open")
 }

@@ -74,6 +74,9 @@ func (j *job) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := j.placeGroups(ctx); err != nil {
+		return err
+	}
 	var markers markerLines
 	err = j.eachRecord(ctx, "importing", func(r *recordline.Record, partition int32) error {
 		if j.isMarked(r) {

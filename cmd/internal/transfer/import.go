@@ -80,7 +80,7 @@ type job struct {
 // the whole source first, and changes nothing if that is invalid or does not fit the topic.
 func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
 	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, lengths: map[string]int64{}}
-	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.followTarget, j.orderKeys, j.chooseOffsets, j.prepareTarget} {
+	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.followTarget, j.orderKeys, j.chooseOffsets, j.checkGroups, j.prepareTarget} {
 		if err := step(ctx); err != nil {
 			return j.result, err
 		}
@@ -101,7 +101,12 @@ func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
 		j.Note("keys have moved to other partitions than in the source; producers must hash them as Java's client does, " +
 			"so give kcat and librdkafka partitioner=murmur2_random")
 	}
-	return j.result, j.restoreGroups(ctx)
+	var err error
+	if !j.isClosed { // Otherwise fill has placed them.
+		err = j.restoreGroups(ctx)
+	}
+	slices.Sort(j.result.Groups)
+	return j.result, err
 }
 
 func (j *job) checkSource(ctx context.Context) error {

@@ -59,6 +59,9 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 	if j.isClosed = source != ""; j.isClosed && !strings.HasPrefix(source, j.sourceName()) {
 		return command.WithHint(fmt.Errorf("topic %s is an unfinished copy of another source (%s)", j.Topic, source), "finish that copy, delete the topic, or use a new name")
 	}
+	if err := j.rejectRecreated(ctx); err != nil {
+		return err
+	}
 	if j.Partitions > 0 && j.Partitions != j.target.Partitions {
 		return fmt.Errorf("topic %s exists with %d partitions; leave out --partitions, or use a new name", j.Topic, j.target.Partitions)
 	}
@@ -78,6 +81,22 @@ func (j *job) findTarget(ctx context.Context) (err error) {
 		j.Note("topic %s exists and keeps its configs; the source has %s", j.Topic, differing.flags())
 	}
 	return nil
+}
+
+// rejectRecreated keeps a restore from taking an empty topic with the old name for the deleted one, whose
+// partitions, configs and offsets it would not get. Replacing that topic could lose a record, because a
+// producer may write one just before the deletion.
+func (j *job) rejectRecreated(ctx context.Context) error {
+	if j.Topic != j.Original.Name || j.target.id == j.Original.ID || j.Append || j.isClosed || j.target.origin().Digest == j.survey.digest {
+		return nil
+	}
+	ends, err := j.Library.EndOffsets(ctx, j.Topic)
+	if err != nil || slices.ContainsFunc(ends[j.Topic], func(end int64) bool { return end > 0 }) {
+		return err // The comparison decides about a topic with records.
+	}
+	return command.WithHint(fmt.Errorf("topic %s has been created again and is empty, so nothing was restored", j.Topic),
+		"stop its clients, which would create it once more, run 'stela topic delete %s', and repeat the command; "+
+			"--append fills the topic as it is, without the old partitions, configs and offsets", j.Topic)
 }
 
 func (j *job) isRelaxed() bool { return j.target.Configs[relaxedName] == relaxedValue }
