@@ -49,7 +49,8 @@ topic from there as 'topic import' does. Run it again to resume it, with --at
 if the backup has a newer point of the topic by then.
 
 A new topic keeps its offsets. Under its old name, or with --with-groups, its
-consumer groups and queues continue where they were at that point.
+consumer groups and queues continue where they were at that point. Stop their
+members first.
 
 ` + backups.LocationHelp,
 		Example: `  stela topic restore orders --from s3://backups/stela
