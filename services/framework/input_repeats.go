@@ -19,7 +19,7 @@ const digestAttribute = "causationdigest"
 // ErrKeyReused says that a command has the id of an earlier one, but another body. It has had no effect. A route that
 // returns this error responds with 422.
 var ErrKeyReused error = web.NewProblem(http.StatusUnprocessableEntity,
-	"the Idempotency-Key was used for a command with another body; send a new key for a new command")
+	"a command with this Idempotency-Key and another body has already taken effect; send a new key only to run a second command")
 
 // A fingerprint has the hashes of an input. All streams of the input share it, so that a large one is hashed once.
 type fingerprint struct {

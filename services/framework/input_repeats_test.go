@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -60,7 +61,7 @@ func TestInputsWithOneID(t *testing.T) {
 		itemRecord("ordered", `{ "Card": {"$personal":{"data":"b"}}, "Cents": 100 }`),
 		itemRecord("ordered", `{"Cents":3}`),
 		itemRecord("added", `{"Cents":3}`),
-		itemRecord("ordered", `{"Cents":20}`),
+		itemRecord("ordered", `{"Cents":20,"Currency":""}`),
 	}
 	for _, c := range []struct {
 		name           string
@@ -166,6 +167,46 @@ func TestCommandsWithOneKey(t *testing.T) {
 				h.t.Errorf("%s with %v: %s, want %s", c.path, c.body, got, c.want)
 			}
 		}
+	})
+}
+
+// A sender, such as a route that decodes the client's body, encodes a command with a type that changes between releases.
+func TestRetryOutlastsNewMembers(t *testing.T) {
+	type extended struct {
+		soldLot
+		Currency string
+		Rates    []int
+		Due      time.Time
+		Address  struct{ Floor int }
+		Mail     personal.Value[string] `personal:"stream"`
+	}
+	checkout := func(h *house, stream string, body any, isRepeat bool) {
+		h.t.Helper()
+		data, err := personal.Reveal(body)
+		h.must(err)
+		var response CommandResponse
+		_, err = h.instances[0].Load().ops.web.Do(t.Context(), web.Call{
+			Method: http.MethodPost, Path: "/invoices/" + stream + "/checkout", Headers: map[string]string{"Idempotency-Key": "k"},
+			Body: json.RawMessage(data), Into: &response,
+		})
+		if err != nil || response.Duplicate != isRepeat {
+			h.t.Errorf("%s gets %+v and %v", data, response, err)
+		}
+	}
+	before := auction{after: func(c *Entity[invoice]) {
+		Command(c, "checkout", func(d *Decider, _ invoice, lot soldLot) error { return d.Append(lot) })
+	}}
+	after := auction{after: func(c *Entity[invoice]) {
+		Command(c, "checkout", func(d *Decider, _ invoice, lot extended) error { return d.Append(lot.soldLot) })
+	}}
+	withHouse(t, func(h *house) {
+		h.must(h.deploy(0, before, false))
+		checkout(h, "a", &soldLot{7}, false)
+		h.must(h.deploy(0, after, false))
+		checkout(h, "a", &extended{soldLot: soldLot{7}}, true)
+		checkout(h, "b", &extended{soldLot: soldLot{7}}, false)
+		h.must(h.deploy(0, before, false))
+		checkout(h, "b", &soldLot{7}, true)
 	})
 }
 

@@ -29,6 +29,7 @@ type field struct {
 	layout              *Layout
 	depth               int  // of embedded structs; as in Go, the shallowest field hides others of its name
 	isTagged, isPointer bool // Either makes the member optional.
+	isWritten           bool // The JSON has the member even if it is zero.
 }
 
 func (f *field) isRequired() bool { return !f.isTagged && !f.isPointer }
@@ -80,7 +81,10 @@ func (b builder) addFields(l *Layout, structs []reflect.Type, behindPointer bool
 				b.addFields(l, append(structs, t), behindPointer || isPointer)
 			}
 		default:
-			added := field{cmp.Or(name, f.Name), b.layoutOf(t), len(structs), strings.Contains(options, "omit"), behindPointer || isPointer}
+			added := field{
+				name: cmp.Or(name, f.Name), layout: b.layoutOf(t), depth: len(structs),
+				isTagged: strings.Contains(options, "omit"), isPointer: behindPointer || isPointer, isWritten: !behindPointer && !omitsZero(f.Type, options),
+			}
 			if i := slices.IndexFunc(l.fields, func(other field) bool { return other.name == added.name }); i < 0 {
 				l.fields = append(l.fields, added)
 			} else if added.depth < l.fields[i].depth {
@@ -88,6 +92,11 @@ func (b builder) addFields(l *Layout, structs []reflect.Type, behindPointer bool
 			}
 		}
 	}
+}
+
+// omitsZero reports whether the options of a field leave out its zero value. No struct or array counts as empty.
+func omitsZero(t reflect.Type, options string) bool {
+	return strings.Contains(options, "omitzero") || strings.Contains(options, "omitempty") && t.Kind() != reflect.Struct && t.Kind() != reflect.Array
 }
 
 // member returns the layout of an object's member, and the index of its field or -1. Like JSON's decoder, it
@@ -121,6 +130,11 @@ func (l *Layout) Required() []string { return l.paths("", nil, (*field).isRequir
 // Pointers returns the paths of the members that are optional without a tag.
 func (l *Layout) Pointers() []string {
 	return l.paths("", nil, func(f *field) bool { return f.isPointer && !f.isTagged })
+}
+
+// Written returns the paths of the members that an encoded object has even if they are zero.
+func (l *Layout) Written() []string {
+	return l.paths("", nil, func(f *field) bool { return f.isWritten })
 }
 
 func (l *Layout) paths(path string, parents []*Layout, wanted func(*field) bool) (paths []string) {
