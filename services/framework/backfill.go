@@ -1,12 +1,14 @@
 package framework
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
@@ -20,7 +22,8 @@ import (
 // returns Refuse, so no crash, rebuild or other instance repeats it. After any other error handle runs again later,
 // and the stream decides on nothing else until it has succeeded.
 //
-// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. Another name is another backfill.
+// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. The first instance that then starts
+// without it ends the backfill for good, so a rollback does not run it again. Another name is another backfill.
 func Backfill[S any](c *Entity[S], name string, handle func(d *Decider, s S) error) {
 	checkName("backfill", name, slices.ContainsFunc(c.backfills, func(b backfill) bool { return b.name == name }))
 	b := backfill{name: name, id: outbox.BackfillID(name)}
@@ -75,6 +78,9 @@ func (c *Core) pendingBackfills(tx *state.Tx, stream string) (inputs []*Input) {
 	topic := c.definition.Topic
 	for i := range c.definition.backfills {
 		b := &c.definition.backfills[i]
+		if c.hasEnded != nil && c.hasEnded(b.name) {
+			continue
+		}
 		if _, isTaken := tx.Cause(b.cause(stream)); !isTaken && c.version(tx, topic, stream) >= 0 && !c.isErased(tx, topic, stream) {
 			inputs = append(inputs, b.input(stream))
 		}
@@ -154,6 +160,35 @@ func lendRecord(draft *Draft, cause string) bool {
 		record.Extensions = slices.Delete(record.Extensions, i, i+1)
 	}
 	return true
+}
+
+// backfillEndings returns the entries that end the finished backfills which this release does not declare. Its new
+// streams do not record that they need none of those, so an instance that has the declaration would take them for old ones.
+func (l *sharedLog) backfillEndings(partitions int32) (entries []checkpoints.Entry) {
+	finished, _ := l.Backfills(partitions)
+	for _, name := range finished {
+		if !slices.Contains(l.definition.declared.Backfills, name) {
+			entries = append(entries, checkpoints.Entry{Backfill: &checkpoints.Backfill{Name: name, Ended: true}})
+		}
+	}
+	return entries
+}
+
+// confirmBackfills returns errConflict if one of a draft's backfills has ended. The instance may have folded a stream of
+// the release that has ended it before it has read that entry.
+func (w *streamWriter) confirmBackfills(ctx context.Context, draft *Draft) error {
+	if len(draft.backfills.inputs) == 0 {
+		return nil
+	}
+	if err := w.shared.awaitEnd(ctx); err != nil {
+		return err
+	}
+	for _, b := range w.definition.backfills {
+		if w.shared.HasEnded(b.name) && slices.ContainsFunc(draft.backfills.inputs, func(in *Input) bool { return in.ID == b.id }) {
+			return errConflict
+		}
+	}
+	return nil
 }
 
 // reportBackfills counts the backfills of a draft that the log has stored, and returns the refused ones.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
 const (
@@ -27,6 +28,7 @@ const (
 // A backfillLoop lets the owned streams take their backfills, and reports the progress.
 type backfillLoop struct {
 	*env
+	shared *sharedLog
 	queues *streamQueues
 
 	counted atomic.Bool  // the current term has counted its streams
@@ -83,7 +85,8 @@ func (l *backfillLoop) scan(ctx context.Context, t *term) error {
 	}
 	l.pending.Store(total)
 	var failed int64
-	if l.counted.Store(true); total > 0 {
+	if total > 0 {
+		l.counted.Store(true)
 		logger, reported := l.logger.With("service", l.definition.Name, "backfills", l.names()), l.now()
 		logger.Info("backfill started", "streams", total)
 		err := l.forPages(ctx, t, func(page []*Input) {
@@ -106,9 +109,28 @@ func (l *backfillLoop) scan(ctx context.Context, t *term) error {
 			logger.Info("backfill finished", "streams", total)
 		}
 	}
+	if failed == 0 { // This precedes the status, which invites a release without the declaration.
+		if err := l.recordFinished(ctx, t); err != nil {
+			return err
+		}
+	}
 	l.pending.Store(failed)
 	l.failing.Store(failed)
+	l.counted.Store(true)
 	return nil
+}
+
+// recordFinished tells later releases that the backfills have finished in the owned partitions.
+func (l *backfillLoop) recordFinished(ctx context.Context, t *term) error {
+	var entries []checkpoints.Entry
+	for _, name := range l.definition.declared.Backfills {
+		for _, partition := range slices.Sorted(maps.Keys(t.owned)) {
+			if !l.shared.HasFinished(name, partition) {
+				entries = append(entries, checkpoints.Entry{Partition: partition, Backfill: &checkpoints.Backfill{Name: name}})
+			}
+		}
+	}
+	return l.shared.awaitPublished(ctx, entries)
 }
 
 // forPages visits the owned streams that have a pending backfill. It holds no snapshot while visit runs.

@@ -2,8 +2,12 @@ package framework
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
 func TestPlanOfABackfill(t *testing.T) {
@@ -29,4 +33,84 @@ func TestPlanOfABackfill(t *testing.T) {
 			g.t.Errorf("the plan of the running release is %s", plan)
 		}
 	})
+}
+
+// bonusRelease has a backfill that fails for one stream.
+func bonusRelease(g *gym, failing string) auction {
+	return g.release(gymRelease{declare: func(c *Entity[gymMember]) {
+		Backfill(c, "bonus", func(d *Decider, _ gymMember) error {
+			if d.Stream() == failing {
+				return errors.New("broken")
+			}
+			return d.Append(gymCancelled{d.Stream()})
+		})
+	}})
+}
+
+func (g *gym) expectBonuses(want ...string) {
+	g.t.Helper()
+	time.Sleep(10 * time.Second)
+	var got []string
+	for _, e := range g.events()["cancelled"] {
+		got = append(got, e.ID)
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		g.t.Errorf("the streams %q have taken the backfill, want %q", got, want)
+	}
+}
+
+func TestFinishedBackfillStaysFinished(t *testing.T) {
+	withGym(t, func(g *gym) {
+		with, without := bonusRelease(g, ""), g.release(gymRelease{})
+		g.must(g.deploy(0, without, false))
+		g.command(0, "old", "visit", 0)
+		g.roll(with, false)
+		g.expectBonuses("old")
+		g.expectPlan(without, "status 0", "backfill bonus has finished, and this release ends it for good")
+
+		// An instance with the backfill is still running, and gets to decide on the new streams.
+		g.must(g.deploy(0, without, true))
+		for _, stream := range []string{"a", "b", "c", "d"} {
+			g.command(0, stream, "visit", 0)
+			g.command(1, stream, "visit", 0)
+		}
+		g.expectBonuses("old")
+
+		g.must(g.deploy(1, without, true))
+		g.command(1, "new", "visit", 0)
+		g.expectPlan(with, "status 0", "backfill bonus has ended, and does not run again")
+		g.roll(with, false)
+		g.command(0, "new", "visit", 0)
+		g.awaitStatus(0, func(s Status) bool { return s.PendingBackfills == 0 })
+		g.expectBonuses("old")
+	})
+}
+
+func TestStoppedBackfillGoesOn(t *testing.T) {
+	withGym(t, func(g *gym) {
+		without := g.release(gymRelease{})
+		g.must(g.deploy(0, without, false))
+		g.command(0, "a", "visit", 0)
+		g.command(0, "b", "visit", 0)
+		g.must(g.deploy(0, bonusRelease(g, "b"), true))
+		g.expectBonuses("a")
+		g.must(g.deploy(0, without, true))
+		g.command(0, "c", "visit", 0)
+		g.expectPlan(bonusRelease(g, ""), "backfill bonus is declared again", "has streams to go through (2, ")
+		g.must(g.deploy(0, bonusRelease(g, ""), true))
+		g.expectBonuses("a", "b", "c")
+	})
+}
+
+func TestDraftOfAnEndedBackfillIsDiscarded(t *testing.T) {
+	d := bonusRelease(&gym{}, "").components(nil)[0].Definition()
+	w := &streamWriter{env: &env{definition: &d}, shared: &sharedLog{Log: checkpoints.NewLog()}}
+	draft := &Draft{backfills: takenBackfills{inputs: []*Input{d.backfills[0].input("a")}}}
+	succeed(t, w.confirmBackfills(t.Context(), draft))
+	record, err := checkpoints.Entry{Backfill: &checkpoints.Backfill{Name: "bonus", Ended: true}}.Record("gym-checkpoints")
+	succeed(t, err)
+	w.shared.Apply(record)
+	if err := w.confirmBackfills(t.Context(), draft); !errors.Is(err, errConflict) {
+		t.Errorf("got %v", err)
+	}
 }

@@ -38,6 +38,8 @@ type Core struct {
 	unmarked   bool  // version 0.6 may have folded the state; see outboxMark
 
 	timers []timers.Name // the declared ones
+	// hasEnded reports whether no stream takes a backfill any more. It is nil without a session.
+	hasEnded func(backfill string) bool
 
 	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks

@@ -37,6 +37,7 @@ func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
 			l.added = append(l.added, r)
 		}
 	}
+	entries = append(entries, l.backfillEndings(partitions)...)
 	// The release comes last, so that the log has the reactions of each recorded release.
 	if l.release.isMissingFrom(l.Releases()) {
 		entries = append(entries, checkpoints.Entry{Release: &l.release.Release})

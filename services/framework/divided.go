@@ -73,7 +73,7 @@ func onlyStream(stream string) func(table string, key []string) error {
 func (c *Core) Scratch() *Core {
 	return &Core{
 		definition: c.definition, database: state.NewScratch(), decoders: c.decoders,
-		names: c.names, tags: c.tags, topicTags: c.topicTags, ledger: c.ledger, timers: c.timers,
+		names: c.names, tags: c.tags, topicTags: c.topicTags, ledger: c.ledger, timers: c.timers, hasEnded: c.hasEnded,
 	}
 }
 

@@ -68,7 +68,8 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	shared := &sharedLog{env: e, Log: checkpoints.NewLog(), topics: topics, folded: folder.seen}
 	routes := newInputRouter(e, topics, shared)
 	migration := &migration{env: e, topics: topics, shared: shared, routes: routes, skipStreamCheck: s.config.SkipStreamCheck}
-	writer := &streamWriter{env: e, folder: folder}
+	core.hasEnded = shared.HasEnded
+	writer := &streamWriter{env: e, folder: folder, shared: shared}
 	writer.queues = newStreamQueues(e.ctx, writer.decideInTurn)
 	owner := &ownership{env: e, topics: topics, shared: shared, folder: folder, routes: routes, migration: migration}
 	owner.term.Store(&term{inputs: progress.NewTracker(tx.Inputs())})
@@ -91,7 +92,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
 	shared.inquiry = shared.newInquiry(member.workers)
-	member.backfills = &backfillLoop{env: e, queues: writer.queues}
+	member.backfills = &backfillLoop{env: e, shared: shared, queues: writer.queues}
 	folder.touch = member.touch
 	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {

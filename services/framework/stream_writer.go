@@ -76,6 +76,7 @@ func (q *streamQueues) enqueue(stream string, t task) {
 type streamWriter struct {
 	*env
 	folder  *folder
+	shared  *sharedLog
 	owns    func(stream string) bool
 	replays *streamReplays // nil unless the entity is divided
 
@@ -282,6 +283,9 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 		if err = view.catchUp(ctx); err == nil {
 			draft, err = view.state().decide(ctx, stream, batch, w.now())
 		}
+	}
+	if err == nil {
+		err = w.confirmBackfills(ctx, &draft)
 	}
 	var appended client.AppendResult
 	if err == nil && len(draft.Events) > 0 {

@@ -23,6 +23,7 @@ type Entry struct {
 	Length     *TopicLength        `json:"length,omitempty"`
 	Loss       *Loss               `json:"loss,omitempty"`
 	Instance   *Instance           `json:"instance,omitempty"`
+	Backfill   *Backfill           `json:"backfill,omitempty"`
 	// Settled has all truncations that an operator has confirmed so far.
 	Settled []Truncation `json:"settled,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
@@ -109,6 +110,10 @@ func (e Entry) key() []byte {
 		return []byte("release/" + e.Release.ID())
 	case e.Instance != nil:
 		return []byte(instancePrefix + e.Instance.ID)
+	case e.Backfill != nil && e.Backfill.Ended:
+		return []byte("backfill/end/" + e.Backfill.Name)
+	case e.Backfill != nil:
+		return fmt.Appendf(nil, "backfill/%d/%s", e.Partition, e.Backfill.Name)
 	case e.Routes != nil:
 		return []byte("routes")
 	case e.Length != nil:

@@ -34,6 +34,7 @@ type Log struct {
 	settled     []Truncation
 	events      map[string]deploy.Members
 	releases    []deploy.Description
+	backfills   map[string]backfillProgress
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
 	length      TopicLength      // the newest one
 }
@@ -44,6 +45,7 @@ func NewLog() *Log {
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
 		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
 		bases: map[Track]*Basis{}, reached: map[Track]client.Offsets{}, instances: map[string]announcement{},
+		backfills: map[string]backfillProgress{},
 	}
 }
 
@@ -83,6 +85,9 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
+	}
+	if entry.Backfill != nil {
+		l.applyBackfill(entry.Backfill, entry.Partition)
 	}
 	if entry.Loss != nil {
 		l.loss = *entry.Loss

@@ -40,6 +40,8 @@ type Component struct {
 	Stored []Item
 	// KeptStarts are the reactions that have begun before their StartAt.
 	KeptStarts []Input
+	// FinishedBackfills have gone through all partitions. EndedBackfills have also been left out by a release since.
+	FinishedBackfills, EndedBackfills []string
 }
 
 // IsDeployed reports whether the release is the one that started last. It has then passed the

@@ -104,6 +104,7 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 			c.IsEmpty, n.partitions = retained.isEmpty, int32(len(retained.end[topic]))
 		}
 	}
+	c.FinishedBackfills, c.EndedBackfills = shared.Backfills(n.partitions)
 	c.Records, c.Retention = s.countRecords(ctx, c.Release.Reads), map[string]deploy.Retention{}
 	for _, topic := range c.ProjectedTopics() {
 		if c.Retention[topic], err = RetentionOf(ctx, s.Log, topic); err != nil {
