@@ -43,6 +43,7 @@ func (d *Definition) describe() deploy.Description {
 func (c *Entity[S]) describe() deploy.Description {
 	unused := maps.Clone(c.firstNames)
 	var started map[string]string
+	written := map[string][]string{}
 	for _, n := range c.outbox.names {
 		if started[n.stored()] != "" {
 			mistake("the name of %s %q still belongs to a renamed one: choose another name", n.kind.Word(), n.name)
@@ -50,7 +51,7 @@ func (c *Entity[S]) describe() deploy.Description {
 		if started == nil {
 			started = map[string]string{}
 		}
-		started[n.stored()] = cmp.Or(n.dataType, "{}")
+		started[n.stored()], written[n.stored()] = cmp.Or(n.dataType, "{}"), n.written
 		delete(unused, deploy.Item{Kind: n.kind, Name: n.name})
 	}
 	for item := range unused {
@@ -61,5 +62,5 @@ func (c *Entity[S]) describe() deploy.Description {
 			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
 		}
 	}
-	return deploy.Description{Events: c.events, Reads: c.reads, Retired: c.retired, Outbox: started, AcceptsParked: c.acceptsParked}
+	return deploy.Description{Events: c.events, Reads: c.reads, Retired: c.retired, Outbox: started, Written: written, AcceptsParked: c.acceptsParked}
 }

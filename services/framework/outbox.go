@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/internal/fastjson"
 )
@@ -31,6 +32,7 @@ type outboxName struct {
 	firstNames firstNames         // the entity's, which may get a rename later
 	dataType   string             // describes the type of the request or payload
 	read       func([]byte) error // fails if a stored one does not fit that type
+	written    []string           // of a call; see deploy.Description.Written
 
 	handlesFailure bool // OnFailure has been declared for the call.
 }
@@ -44,6 +46,9 @@ func declareOutbox[T, S any](c *Entity[S], kind deploy.Kind, name string) (*outb
 	n := &outboxName{
 		entity: c, kind: kind, name: name, firstNames: c.firstNames, dataType: describeType(reflect.TypeFor[T]()),
 		read: func(data []byte) error { _, err := outbox.Read[T](data); return err },
+	}
+	if kind == deploy.Call {
+		n.read, n.written = outbox.CheckRequest[T], jsonmembers.Of(reflect.TypeFor[T]()).Written()
 	}
 	c.outbox.names = append(c.outbox.names, n)
 	return n, declare[T](&c.personal)

@@ -37,7 +37,8 @@ type PendingCall[Q any] struct {
 // cancelled. Limits and retries are the defaults of Effect; the functions in tune may change them.
 //
 // A release that no longer declares a pending call is rejected, unless it has Entity.RetireCall. That includes
-// a rollback, so declare a call one release before the first handler starts it.
+// a rollback, so declare a call one release before the first handler starts it. A new member of Q needs the tag
+// omitzero, which keeps it out of the JSON of earlier requests.
 func NewCall[S, Q, R any](c *Entity[S], name string, send func(ctx context.Context, key string, request Q) (R, error),
 	handle func(d *Decider, s S, request Q, response R) error, tune ...func(*Effect),
 ) *Calls[Q] {

@@ -88,7 +88,7 @@ func TestPendingRequestsMustFitTheirType(t *testing.T) {
 		}
 		extended struct {
 			gymFee
-			Coupon string
+			Coupon string `json:",omitzero"`
 		}
 	)
 	withGym(t, func(g *gym) {
@@ -98,8 +98,8 @@ func TestPendingRequestsMustFitTheirType(t *testing.T) {
 		g.losesResponses.Store(true)
 		g.command(1, "a", "visit", nil)
 		g.must(g.deploy(1, g.release(gymRelease{price: 5}), true))
-		g.expectPlan(g.release(retyped(lossy)), "status 1", "the type of call charge cannot hold the values of pending ones (1, ")
-		g.expectPlan(g.release(retyped(make(chan int))), "status 1", "cannot hold")
+		g.expectPlan(g.release(retyped(lossy)), "status 1", "the type of call charge would change the values of pending ones (1, ")
+		g.expectPlan(g.release(retyped(make(chan int))), "status 1", "would change the values")
 		g.expectPlan(g.release(retyped(complete)), "status 0", "cannot start while a pending call charge does not fit")
 
 		g.stop(1)

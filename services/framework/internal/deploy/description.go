@@ -40,6 +40,9 @@ type Description struct {
 	Repeats []string `json:"repeats,omitempty"`
 	// Outbox has the effects of NewCall and NewTimer, each with a text that changes with the type of its request or payload.
 	Outbox map[string]string `json:"outbox,omitempty"`
+	// Written has, for each call in Outbox, the members that its JSON has even if they are zero. Only the release that
+	// is being checked has them.
+	Written map[string][]string `json:"-"`
 	// Backfills are the names of the decisions that each existing stream takes once.
 	Backfills []string `json:"backfills,omitempty"`
 	// AcceptsParked is the number of streams that the release may park when it folds the stored events.

@@ -65,7 +65,7 @@ func (c *comparison) compareOutbox() {
 			remedy = fmt.Sprintf("declare it until they have ended; c.Retire%s(%q) has retired a condition, so to give them up, first deploy a release without that line", item.Kind, item.Name)
 		}
 		c.rejectIf(&Probe{Effect: item.Kind.Effect(item.Name), Fact: Pending},
-			fmt.Sprintf("%s %s is not declared, so the release would strand the pending ones", item.Kind.Word(), item.Name), remedy)
+			fmt.Sprintf("%s %s is not declared, so the release would strand the pending ones", item.Kind.Word(), item.Name), c.withRollbackRemedy(item, remedy))
 	}
 	for _, effect := range names(latest.Outbox) {
 		if item := ParseEffect(effect); slices.Contains(now.Retired, item) && !has(now.Outbox, effect) {
@@ -84,11 +84,42 @@ func (c *comparison) compareOutbox() {
 		if !has(latest.Outbox, effect) {
 			c.noteIf(&Probe{Effect: effect, Fact: Pending}, "%s is declared again, so the ones that are still pending go on", subject)
 		}
-		if latest.Outbox[effect] != now.Outbox[effect] && !c.rejectRenamedMember(item) {
-			c.rejectIf(&Probe{Effect: effect, Fact: Unfit}, "the type of "+subject+" cannot hold the values of pending ones",
-				"keep its members and their types until those have ended, or keep the declaration and give the new type another name")
+		if latest.Outbox[effect] != now.Outbox[effect] && !c.rejectRenamedMember(item) && !c.rejectWrittenMembers(item) {
+			c.rejectIf(&Probe{Effect: effect, Fact: Unfit}, "the type of "+subject+" would change the values of pending ones", c.withRollbackRemedy(item,
+				"give it the members, types and tags that those were started with, or keep their declaration and give the new type another name"))
 		}
 	}
+}
+
+// withRollbackRemedy puts a remedy that needs no new code before one that does, if the release has run before.
+func (c *comparison) withRollbackRemedy(item Item, remedy string) string {
+	if !c.isRollback() {
+		return remedy
+	}
+	command := fmt.Sprintf("'timers cancel --name %s'", item.Name)
+	if item.Kind == Call {
+		command = fmt.Sprintf("'calls give-up --name %s' if the call has OnFailure", item.Name)
+	}
+	return fmt.Sprintf("to roll back, let the running release finish them, or end them there with %s; otherwise build this release again and %s", command, remedy)
+}
+
+// rejectWrittenMembers reports whether a call's request has new members that its retries would send as zero.
+func (c *comparison) rejectWrittenMembers(item Item) (found bool) {
+	if !c.mayStart(item) {
+		return false
+	}
+	effect := item.Kind.Effect(item.Name)
+	was, now := parseMembers(c.latest().Outbox[effect]), parseMembers(c.Release.Outbox[effect])
+	for _, path := range c.Release.Written[effect] {
+		// The members of a new object do not matter, because its own tag leaves all of them out.
+		dot := strings.LastIndexByte(path, '.')
+		if now.Has(path) && !was.Has(path) && (dot < 0 || was.Has(path[:dot])) {
+			found = true
+			c.reject(fmt.Sprintf("call %s has the new member %s, which would change the JSON of the requests that old instances start", item.Name, path),
+				fmt.Sprintf("give its field the tag `json:%q`, and make it a pointer if a zero has to be sent", path[dot+1:]+",omitzero"))
+		}
+	}
+	return found
 }
 
 // mayStart reports whether instances of the previous release may start a call or a timer during the rollout. A

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -31,6 +32,26 @@ func Read[T any](data []byte) (value T, err error) {
 		return value, fmt.Errorf("%T has no member for the stored value of %s", value, path[1:])
 	}
 	return value, nil
+}
+
+// CheckRequest is stricter than Read: it also fails if T adds or leaves out a member that is zero, because the other side
+// of a call may refuse a retry with another body. It is for the check of a release. An instance that is already running
+// sends such a request, since it could otherwise wait for a release that never comes.
+func CheckRequest[T any](data []byte) error {
+	value, err := Read[T](data)
+	if _, isCustom := any(&value).(json.Unmarshaler); isCustom || err != nil {
+		return err
+	}
+	sent, err := fastjson.Marshal(&value)
+	if err != nil || bytes.Equal(sent, data) {
+		return err
+	}
+	var before, after any
+	_, _ = json.Unmarshal(data, &before), json.Unmarshal(sent, &after) // Both are known to be JSON.
+	if !reflect.DeepEqual(before, after) {
+		return fmt.Errorf("%T does not encode the request as it is stored", value)
+	}
+	return nil
 }
 
 // lostMember returns the path of a member that is not zero before and missing after, or "".
