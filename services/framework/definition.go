@@ -75,6 +75,7 @@ type Definition struct {
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
 	shape      string
 	hasIndexes bool                      // which a release without shapes does not maintain
+	sharesRows bool                      // events of several keys may change one row of a read model
 	starts     map[reaction]time.Time    // from StartAt; in a session, the result of checkpoints.Log.Starts
 	rules      map[reaction]routing.Rule // of the reactions without a function
 

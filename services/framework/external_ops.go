@@ -62,7 +62,7 @@ func (s *externalStore) verify(ctx context.Context, report *RebuildReport, obser
 	}
 	report.Built(&Rebuilt{Digest: rebuilt, Events: live.Cut.Events()})
 	if report.CompareDigest(live.String()); report.State == RebuildMismatch {
-		report.Error = "the rebuilt tables differ from the live ones; make the SQL depend only on the events, and raise the version"
+		report.Error = "the rebuilt tables differ from the live ones; make the SQL depend only on the events and not on the order between keys or topics, and raise the version"
 	}
 	return nil
 }

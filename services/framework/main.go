@@ -71,6 +71,7 @@ func describeProgram(name string, components []Component, own []*extension) serv
 	for _, d := range definitions {
 		p.Invalid = cmp.Or(p.Invalid, d.Validate())
 		c := servicecmd.Component{Name: d.Name, Topic: d.Topic, CheckpointTopic: d.checkpointTopic(), RoutesTopic: d.routesTopic(), Group: d.group()}
+		c.SharesRows = d.sharesRows
 		if d.external != nil {
 			c.OpenExternal = d.external.open
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stela-db/stela/client"
@@ -75,4 +76,20 @@ func TestListsOverHTTP(t *testing.T) {
 	wantResponse(t, caller, web.Call{Path: list}, 200, `{"rows":[{"id":"b","state":2},{"id":"total","state":2}]}`)
 	wantResponse(t, caller, web.Call{Path: "/labels/by-owner/o%2F1"}, 200, `{"rows":[]}`)
 	wantRunOf(t, program, "rebuild --service "+caller.Address(), 0, "equal")
+}
+
+func TestRebuildNamesTheOrderOfKeys(t *testing.T) {
+	var folds atomic.Int64
+	count := func(s *int64, _ jar) { *s = folds.Add(1) }
+	own, shared := framework.NewReadModel[int64]("own"), framework.NewReadModel[int64]("shared")
+	framework.Project(own, "jars", "jar.filled", nil, count)
+	framework.Project(shared, "jars", "jar.filled", func(string, jar) string { return "a" }, count)
+	program := pantry{components: []framework.Component{jars("jars"), own, shared}}
+	caller := web.NewClient(serveComponent(t, program, testcluster.Embedded(t, 1)), nil)
+	defer caller.Close()
+	token := map[string]string{"Consistency-Token": wantResponse(t, caller, fillJar("a", "1", `{"Beans":9}`), 200, "")}
+	for name, text := range map[string]string{"own": "their arguments, and raise", "shared": "order between keys"} {
+		wantResponse(t, caller, web.Call{Path: "/" + name + "/a", Headers: token}, 200, "")
+		wantRunOf(t, program, "rebuild --component "+name+" --service "+caller.Address(), 1, text)
+	}
 }

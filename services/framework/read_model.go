@@ -58,7 +58,7 @@ func (m *ReadModel[S]) Definition() Definition {
 		Name: m.name, Folds: m.sources.topics(), Fold: m.fold, Erase: m.erase, StateVersion: m.version,
 		sources: m.sources, personal: m.personal, firstName: m.firstName, declared: deploy.Description{Reads: m.reads, AcceptsParked: m.acceptsParked},
 		acceptedRetention: m.acceptedRetention,
-		shape:             strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0,
+		shape:             strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0, sharesRows: m.sharesRows,
 	}
 }
 

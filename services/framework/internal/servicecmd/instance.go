@@ -174,7 +174,7 @@ func (c *commandLine) dropParked(ctx context.Context) error {
 	})(ctx)
 }
 
-func (c *commandLine) rebuild(ctx context.Context, service instance, _ serviceStatus) error {
+func (c *commandLine) rebuild(ctx context.Context, service instance, status serviceStatus) error {
 	report, err := service.rebuild(ctx, c.install)
 	switch {
 	case err != nil:
@@ -186,7 +186,11 @@ func (c *commandLine) rebuild(ctx context.Context, service instance, _ serviceSt
 		if report.FirstDifference != nil {
 			where = fmt.Sprintf(" at %q", report.FirstDifference.Key)
 		}
-		return fmt.Errorf("the rebuilt state differs from the live one%s; make the folds depend only on their arguments, and raise SetStateVersion if the program calls it", where)
+		rule := "depend only on their arguments"
+		if slices.ContainsFunc(c.program.Components, func(m Component) bool { return m.Name == status.Service && m.SharesRows }) {
+			rule += " and not on the order between keys or topics, which differs in a rebuild"
+		}
+		return fmt.Errorf("the rebuilt state differs from the live one%s; make the folds %s, and raise SetStateVersion if the program calls it", where, rule)
 	case report.State == "switched":
 		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state, and now in use\n", report.Events)
 	case report.State == "verified":

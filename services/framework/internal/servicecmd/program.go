@@ -56,6 +56,8 @@ type Component struct {
 	CheckpointTopic string
 	// Topic is "" for a read model, which has no RoutesTopic and no Group either.
 	Topic, RoutesTopic, Group string
+	// SharesRows says that events of several keys may change one row of a read model.
+	SharesRows bool
 	// OpenExternal is nil unless the rows are in PostgreSQL.
 	OpenExternal external.Opener
 }
