@@ -152,8 +152,8 @@ var nodeChecks = []struct {
 		return when(isBackedUp && n.State == NodeReady && n.BackupAge <= 0, "could not take the backup over")
 	}, "Start it with the same --backup as the others."},
 	{"queue-holds-records", func(n *Report, _ *observations) string {
-		return when(n.HeldRecords != "", "keeps records beyond their retention for "+n.HeldRecords)
-	}, "Start or add workers before the disks fill up, or delete a queue that is not needed. If the jobs are delayed on purpose, raise the topic's retention."},
+		return when(n.OverdueRecords != "", "keeps records beyond their retention for "+n.OverdueRecords)
+	}, "Start or add workers before the disks fill up, or delete a queue that is not needed."},
 }
 
 func when(condition bool, problem string) string {

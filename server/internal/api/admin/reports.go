@@ -51,6 +51,7 @@ type Report struct {
 	TierHazard           string
 	TierUnchecked        string
 	HeldRecords          string // which queues keep records beyond their retention
+	OverdueRecords       string // those of them that do not merely wait for delayed jobs
 	metrics.Traffic
 
 	distances   distances
@@ -73,7 +74,7 @@ type Report struct {
 //	          held feature level, the tier's unchecked setting
 //	          the tier's location unless the cluster has claimed one, the distances
 //	          the state of its certificate
-//	          the queues that keep records beyond their retention; releases before 0.8 omit them
+//	          the queues that keep records beyond their retention, those with overdue jobs; releases before 0.8 omit them
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -115,7 +116,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	doubt := readText(r)
 	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
 	report.unclaimedTier, report.distances = readText(r), readDistances(r)
-	report.certificate, report.HeldRecords = readCertificateState(r), readText(r)
+	report.certificate, report.HeldRecords, report.OverdueRecords = readCertificateState(r), readText(r), readText(r)
 	if report.BackupAge > 0 {
 		location, retention := a.config.BackupSettings(ctx, a.config.Transport, node)
 		report.backupLocation, report.backupRetention = location, when(retention > 0, retention.String())
@@ -157,18 +158,21 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	writeTexts(w, tier.Unchecked, when(a.broker.View().TierID() == "", a.config.TierLocation))
 	a.ownDistances().write(w)
 	certificate.write(w)
-	writeTexts(w, a.describeHolds())
+	var held, overdue []string
+	for _, hold := range a.broker.Holds() {
+		name := fmt.Sprintf("queue %q in topic %s", hold.Queue, hold.Topic)
+		if held = append(held, name); hold.Overdue {
+			overdue = append(overdue, name)
+		}
+	}
+	writeTexts(w, listHolds(held), listHolds(overdue))
 	return nil
 }
 
 // maxNamedHolds keeps a report short when the workers of many queues are down.
 const maxNamedHolds = 5
 
-func (a *Admin) describeHolds() string {
-	var names []string
-	holds := a.broker.Holds()
-	for _, hold := range holds[:min(len(holds), maxNamedHolds)] {
-		names = append(names, fmt.Sprintf("queue %q in topic %s", hold.Queue, hold.Topic))
-	}
-	return strings.Join(names, ", ") + when(len(holds) > maxNamedHolds, fmt.Sprintf(" and %d more", len(holds)-maxNamedHolds))
+func listHolds(names []string) string {
+	more := len(names) - maxNamedHolds
+	return strings.Join(names[:min(len(names), maxNamedHolds)], ", ") + when(more > 0, fmt.Sprintf(" and %d more", more))
 }

@@ -131,6 +131,9 @@ type Config struct {
 
 	// IsCompacting is Compactor.IsCompacting, or nil without a compactor.
 	IsCompacting func(record.Partition) bool
+	// ScanLocal visits a partition's records from one offset to before another, until visit returns false.
+	// It fails instead of waiting for the tier.
+	ScanLocal func(ctx context.Context, partition record.Partition, from, to record.Offset, visit func(record.Offset, *record.Record) bool) error
 
 	RetentionInterval time.Duration        // between two passes
 	ProducerExpiry    func() time.Duration // how long a producer may be idle
@@ -157,7 +160,7 @@ type Cleaner struct {
 	retention          map[record.Partition]*retentionState
 	countedRuns        int                       // how many runs retention has added up, which tests bound
 	postponed          map[record.Partition]bool // partitions that were changing in the last pass
-	foundHolds         map[Hold]bool             // by the last pass and its retries
+	foundHolds         map[Hold]bool             // by the last pass and its retries; the value is Overdue, which the key leaves false
 	nextProducerExpiry time.Time                 // when idle producers are looked for next
 
 	// The fields below are guarded by working. Only the goroutine writes the last three.

@@ -3,7 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"iter"
-	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -13,14 +13,33 @@ import (
 	"github.com/stela-db/stela/server/internal/queues/delivery"
 )
 
-// maxCompactionHold is for how long a queue may keep a record from compaction before that counts as a Hold.
-const maxCompactionHold = 24 * time.Hour
+const (
+	// maxCompactionHold is for how long a queue may keep a record from compaction before that counts as a Hold.
+	maxCompactionHold = 24 * time.Hour
+	// maxLateness is the time that workers have for a delayed job once it is due, before its Hold is overdue.
+	maxLateness = time.Hour
+	// The search for an overdue job reads at most so many ranges and bytes of a partition's records in each pass.
+	maxSearchRanges, maxSearchBytes = 1000, 4 << 20
+)
 
 // A Hold says that a queue keeps records of a topic which retention or compaction should have dealt with by now.
-type Hold struct{ Queue, Topic string }
+type Hold struct {
+	Queue, Topic string
+	Overdue      bool // The queue waits for workers, and not only for the time at which delayed jobs are due.
+}
+
+// A holder is a queue that holds back a partition.
+type holder struct {
+	delivery.ID
+
+	topic  string
+	start  meta.Start
+	delays bool
+	scan   delivery.Scanner
+}
 
 // eachHeld visits the queues that hold back a partition, with the first offset that each has not settled.
-func eachHeld(db *index.Index, view *meta.View, partition record.Partition, visit func(Hold, record.Offset)) error {
+func eachHeld(db *index.Index, view *meta.View, partition record.Partition, visit func(*holder, record.Offset)) error {
 	topic, number := view.Partition(partition)
 	if topic == nil || !topic.Options.Held {
 		return nil
@@ -29,23 +48,24 @@ func eachHeld(db *index.Index, view *meta.View, partition record.Partition, visi
 		return db.Scan(topic.Partitions[number].Shard, prefix)
 	}
 	for name := range view.HoldingQueues(topic.ID) {
-		start := view.Group(name).Subscription(topic.ID).Start(number)
-		first, err := delivery.FirstUnsettled(delivery.ID{Partition: partition, Group: name}, start, scan)
+		g := view.Group(name)
+		h := &holder{delivery.ID{Partition: partition, Group: name}, topic.Name, g.Subscription(topic.ID).Start(number), g.Options.Delays, scan}
+		first, err := delivery.FirstUnsettled(h.ID, h.start, scan)
 		if err != nil {
 			return err
 		}
-		visit(Hold{name, topic.Name}, first)
+		visit(h, first)
 	}
 	return nil
 }
 
 // stopAtHeld lowers an offset, before which records are to be removed, to the first one that a queue holds back.
-// It adds the queues that are in the way to found, unless that is nil.
-func stopAtHeld(db *index.Index, view *meta.View, partition record.Partition, offset record.Offset, found map[Hold]bool) (record.Offset, error) {
+// It calls found for the queues that are in the way, unless that is nil.
+func stopAtHeld(db *index.Index, view *meta.View, partition record.Partition, offset record.Offset, found func(*holder)) (record.Offset, error) {
 	free := offset
-	err := eachHeld(db, view, partition, func(hold Hold, first record.Offset) {
+	err := eachHeld(db, view, partition, func(h *holder, first record.Offset) {
 		if free = min(free, first); first < offset && found != nil {
-			found[hold] = true
+			found(h)
 		}
 	})
 	if err != nil {
@@ -53,6 +73,43 @@ func stopAtHeld(db *index.Index, view *meta.View, partition record.Partition, of
 	}
 	return free, nil
 }
+
+// noteHold records that a queue is in the way. The hold is overdue if the first job that is due lies before end, and isOld is true for it.
+func (c *Cleaner) noteHold(h *holder, end record.Offset, now int64, isOld func(record.Offset) bool) {
+	if key := (Hold{Queue: h.Group, Topic: h.topic}); !c.foundHolds[key] {
+		first, err := c.firstDue(h, end, now-maxLateness.Milliseconds())
+		c.foundHolds[key] = err != nil || first < end && isOld(first) // An error must not hide a backlog.
+	}
+}
+
+// firstDue returns the first unsettled offset before end that is not delayed beyond a date, or end if there is
+// none. Without workers the rows know no delays, so it also reads the records. Where it stops reading, the next one counts as due.
+func (c *Cleaner) firstDue(h *holder, end record.Offset, date int64) (record.Offset, error) {
+	ranges, err := delivery.MaybeDue(h.ID, h.start, h.scan, end, date, maxSearchRanges)
+	if err != nil {
+		return 0, err
+	}
+	first, budget := end, maxSearchBytes
+	for i, r := range ranges {
+		if !h.delays || i == maxSearchRanges-1 {
+			return r.First, nil
+		}
+		err := c.config.ScanLocal(c.ctx, h.Partition, r.First, r.Last+1, func(offset record.Offset, job *record.Record) bool {
+			due, _ := delivery.DeliverAt(job) // A malformed header delays nothing.
+			if budget -= len(job.Key) + len(job.Value) + jobOverhead; due <= date || budget < 0 {
+				first = offset
+			}
+			return first == end
+		})
+		if err != nil || first < end {
+			return first, err
+		}
+	}
+	return end, nil
+}
+
+// jobOverhead stands for a job's headers, and for the work of reading even an empty one.
+const jobOverhead = 128
 
 // Holds returns what the last pass of retention has found in the partitions that this node led, sorted by queue and topic.
 // It leaves out the queues that have let go of their topics since.
@@ -69,18 +126,22 @@ func (c *Cleaner) Holds() (holds []Hold) {
 }
 
 func (c *Cleaner) publishHolds() {
-	c.holds.Store(new(slices.SortedFunc(maps.Keys(c.foundHolds), func(a, b Hold) int {
-		return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Topic, b.Topic))
-	})))
+	var holds []Hold
+	for hold, overdue := range c.foundHolds {
+		hold.Overdue = overdue
+		holds = append(holds, hold)
+	}
+	slices.SortFunc(holds, func(a, b Hold) int { return cmp.Or(cmp.Compare(a.Queue, b.Queue), cmp.Compare(a.Topic, b.Topic)) })
+	c.holds.Store(&holds)
 }
 
-// findCompactionHolds returns the queues that have kept a record from compaction for long. Any backlog
+// findCompactionHolds notes the queues that have kept a record from compaction for long. Any backlog
 // stops compaction for a while, and that is no problem.
-func (c *Cleaner) findCompactionHolds() map[Hold]bool {
-	found, view := map[Hold]bool{}, c.config.View()
+func (c *Cleaner) findCompactionHolds() {
+	view := c.config.View()
 	now, known := c.config.Clock.LowerBound()
 	if !known {
-		return found
+		return
 	}
 	led := c.ledShards()
 	for topic := range view.Topics() {
@@ -93,16 +154,18 @@ func (c *Cleaner) findCompactionHolds() map[Hold]bool {
 			if i < 0 {
 				continue
 			}
-			err := eachHeld(c.config.Index, view, p.Partition, func(hold Hold, first record.Offset) {
-				runs, err := c.config.Index.Runs(p.Partition, first, 1, nil)
-				if err == nil && len(runs) > 0 && 0 <= runs[0].MaxTimestamp && runs[0].MaxTimestamp < overdue {
-					found[hold] = true
+			isOld := func(offset record.Offset) bool {
+				runs, err := c.config.Index.Runs(p.Partition, offset, 1, nil)
+				return err == nil && len(runs) > 0 && 0 <= runs[0].MaxTimestamp && runs[0].MaxTimestamp < overdue
+			}
+			err := eachHeld(c.config.Index, view, p.Partition, func(h *holder, first record.Offset) {
+				if isOld(first) {
+					c.noteHold(h, math.MaxInt64, now.UnixMilli(), isOld)
 				}
 			})
 			c.logUnlessNotLeader("cannot read the state of queues", led[i], err)
 		}
 	}
-	return found
 }
 
 // checkNotHeld returns errOutdated if a queue needs records that the pass is to compact. A new queue,

@@ -74,7 +74,8 @@ type expiry struct {
 
 // applyRetention removes the records that their topics do not retain any more.
 func (c *Cleaner) applyRetention() {
-	c.foundHolds = c.findCompactionHolds()
+	c.foundHolds = map[Hold]bool{}
+	c.findCompactionHolds()
 	c.retention = c.retain(func(record.Partition) bool { return true })
 }
 
@@ -150,7 +151,8 @@ func (c *Cleaner) expire(s Shard, expiries []expiry, now int64) bool {
 		c.logUnlessNotLeader("retention failed", s, err)
 		e.Offset, err = c.stopAtUndated(s, e.Partition, max(e.old, e.bySize), e.Offset)
 		c.logUnlessNotLeader("retention failed", s, err)
-		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset, c.foundHolds); e.Offset <= e.old {
+		note := func(h *holder) { c.noteHold(h, e.Offset, now, func(record.Offset) bool { return true }) }
+		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset, note); e.Offset <= e.old {
 			c.logUnlessNotLeader("retention failed", s, err)
 			continue
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"time"
 
@@ -52,7 +53,25 @@ func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time)
 	return delivery.CheckDelay(r, timestamp, now.UnixMilli(), retention)
 }
 
-// Holds returns the queues that keep overdue records in the partitions that this node leads.
+// scanLocal implements cleaner.Config.ScanLocal.
+func (b *Broker) scanLocal(ctx context.Context, id record.Partition, from, to record.Offset, visit func(record.Offset, *record.Record) bool) error {
+	p, err := b.lookupPartition(id)
+	if err != nil {
+		return err
+	}
+	end, err := p.HighWatermark()
+	if err != nil {
+		return err
+	}
+	if p.ColdTime(from) != 0 { // The records after a local one are local too.
+		return errors.New("the records are in the tier")
+	}
+	return p.Scan(ctx, from, min(to, end), func(e *subscription.Event) bool {
+		return visit(e.Offset, &record.Record{Key: e.Key, Value: e.Value, Headers: e.Headers})
+	})
+}
+
+// Holds returns the queues that keep old records in the partitions that this node leads.
 func (b *Broker) Holds() []cleaner.Hold { return b.cleaner.Holds() }
 
 // Changes gets a value after the metadata has changed, and after this node has begun or ceased to

@@ -70,7 +70,7 @@ func (b *Broker) cleanerRate() float64 {
 func (b *Broker) newCleaner() *cleaner.Cleaner {
 	return cleaner.New(cleaner.Config{
 		Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication, Clock: b.clock, View: b.View, Logger: b.logger,
-		Shards: b.cleanerShards, IsCompacting: func(p record.Partition) bool { return b.compactor.IsCompacting(p) },
+		Shards: b.cleanerShards, IsCompacting: func(p record.Partition) bool { return b.compactor.IsCompacting(p) }, ScanLocal: b.scanLocal,
 		RetentionInterval: b.config.Limits.RetentionInterval, ProducerExpiry: b.producerExpiry, MaxCatchUpBytes: b.config.Limits.MaxCatchUpBytes,
 	})
 }

@@ -248,6 +248,9 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 			previous = &span{first: offset, last: offset, due: due}
 			st.add(previous, r.Key)
 		}
+		if due != 0 && st.options.HoldsRetention { // The cleaner learns from the rows that the record is not due.
+			st.storeWithin(maxUnstoredSkip)
+		}
 		st.passGap(log, offset)
 		st.moveCursor(offset + 1)
 	}

@@ -14,19 +14,13 @@ import (
 // FirstUnsettled returns the offset below which a queue has settled all records for good. It reads two
 // rows, which may change in between. The cursor comes first: the command that moves it also lists the
 // records that it passes, so the second read cannot miss them.
-func FirstUnsettled(id ID, start meta.Start, scan Scanner) (first record.Offset, err error) {
-	var epoch uint64
-	found, scanError := scan(id.append([]byte{kinds.RowQueue}))
-	for _, value := range found {
-		d := rows.NewDecoder("queue row", value)
-		epoch, _, first = d.Uint(), d.Uint(), readOffset(&d)
-		err = d.Err()
-	}
-	if err = errors.Join(err, scanError()); err != nil || epoch != start.Epoch {
-		return start.Offset, err
+func FirstUnsettled(id ID, start meta.Start, scan Scanner) (record.Offset, error) {
+	first, isCurrent, err := storedCursor(id, start, scan)
+	if !isCurrent {
+		return first, err
 	}
 	prefix := id.append([]byte{kinds.RowPending})
-	found, scanError = scan(prefix)
+	found, scanError := scan(prefix)
 	for key := range found {
 		if len(key) != len(prefix)+8 {
 			return 0, record.ErrCorrupt
@@ -35,6 +29,50 @@ func FirstUnsettled(id ID, start meta.Start, scan Scanner) (first record.Offset,
 		break
 	}
 	return first, scanError()
+}
+
+// storedCursor returns the queue's start, and false, if the rows are from before that start or cannot be read.
+func storedCursor(id ID, start meta.Start, scan Scanner) (cursor record.Offset, isCurrent bool, err error) {
+	var epoch uint64
+	found, scanError := scan(id.append([]byte{kinds.RowQueue}))
+	for _, value := range found {
+		d := rows.NewDecoder("queue row", value)
+		epoch, _, cursor = d.Uint(), d.Uint(), readOffset(&d)
+		err = d.Err()
+	}
+	if err = errors.Join(err, scanError()); err != nil || epoch != start.Epoch {
+		return start.Offset, false, err
+	}
+	return cursor, true, nil
+}
+
+// MaybeDue returns the first unsettled ranges before an offset, except those whose rows say that they
+// are due after a date. Only the records can tell whether the others are delayed too.
+func MaybeDue(id ID, start meta.Start, scan Scanner, before record.Offset, date int64, most int) (ranges []Range, err error) {
+	cursor, isCurrent, err := storedCursor(id, start, scan)
+	if isCurrent {
+		prefix := id.append([]byte{kinds.RowPending})
+		found, scanError := scan(prefix)
+		for key, value := range found {
+			if len(key) != len(prefix)+8 {
+				return nil, record.ErrCorrupt
+			}
+			first := record.Offset(binary.BigEndian.Uint64(key[len(prefix):]))
+			if first >= min(before, cursor) || len(ranges) == most { // The rows of cancelled records lie beyond the cursor.
+				break
+			}
+			d := rows.NewDecoder("pending range", value)
+			if more, _, due := readOffset(&d), d.Uint(), int64(d.Uint()); toMillis(due) <= date {
+				ranges = append(ranges, Range{First: first, Last: min(first+more, before-1)})
+			}
+			err = errors.Join(err, d.Err())
+		}
+		err = errors.Join(err, scanError())
+	}
+	if cursor < before && len(ranges) < most {
+		ranges = append(ranges, Range{First: cursor, Last: before - 1})
+	}
+	return ranges, err
 }
 
 // countMissing counts unsettled offsets that have no records any more.
