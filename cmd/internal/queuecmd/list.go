@@ -79,7 +79,7 @@ func (c *queueCommand) warnAboutQueues(queues []client.QueueStatus) {
 		if q.DeadLetters > 0 {
 			warn("queue %s has given up messages, which wait as dead letters (%d); see 'stela queue peek --dead' and 'stela queue redrive'", q.Name, q.DeadLetters)
 		} else if q.Failed > 0 && q.DeadLetterTopic == "" {
-			warn("queue %s has given up messages (%d), and has no dead-letter topic that you may see; keep the next ones with 'stela queue alter --dead-letters'", q.Name, q.Failed)
+			warn("queue %s has given up messages (%d); either you lack Read on its dead-letter topic, or it has none; if it has none, keep the next ones with 'stela queue alter --dead-letters'", q.Name, q.Failed)
 		}
 		if q.Expired > 0 {
 			warn("queue %s has lost records to retention or a trim before they were settled (%d); against retention, add workers, raise the topic's retention or set --hold-retention", q.Name, q.Expired)

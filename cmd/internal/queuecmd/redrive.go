@@ -93,7 +93,7 @@ func (c *queueRedrive) run(ctx context.Context, name string, ids []string) error
 func (c *queueCommand) describeWithLetters(ctx context.Context, name string) (client.QueueStatus, error) {
 	status, err := c.describe(ctx, name)
 	if err == nil && status.DeadLetterTopic == "" {
-		err = command.WithHint(fmt.Errorf("queue %s has no dead-letter topic that you may see", name), "name one with 'stela queue alter --dead-letters'")
+		err = command.WithHint(fmt.Errorf("queue %s has no dead-letter topic that you may see", name), "ask for Read on that topic; if the queue has none, name one with 'stela queue alter --dead-letters'")
 	}
 	return status, err
 }

@@ -52,13 +52,18 @@ func (h *queueHandler) declare(r *httpserver.Request) error {
 		if err := h.guard.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
 			return err
 		}
-	} else if !h.guard.allows(r, access.AlterConfigs, groupOf(r)) {
+	}
+	warnings := d.MissingDefaults(h.broker.View())
+	if d.Before.IsQueue && !h.guard.allows(r, access.AlterConfigs, groupOf(r)) {
 		clear(d.Configs) // The queue is already what the worker asks for.
 	}
 	if err := h.configure(r, d, body.Topics, createsTopic); isMissingDeadLetterTopic(err) {
 		return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
 	} else if err != nil {
 		return changeProblem(err)
+	}
+	if err := h.repairDeadLetters(r, d); err != nil { // The worker can run its jobs all the same.
+		warnings = append(warnings, fmt.Sprintf("the queue may be unable to store dead letters: %v", err))
 	}
 	err = h.queues.Subscribe(r.Context, h.guard.callerOf(r), d.Name, d.Topics, from)
 	if err == nil {
@@ -78,7 +83,7 @@ func (h *queueHandler) declare(r *httpserver.Request) error {
 		// The config remains when dead letters are turned off, and usually the node has set it, not the user.
 		delete(ignored, meta.KeyDeadLetterCopy)
 	}
-	return respondWithWarnings(r, status, d.Name, ignored, h.queueWarnings(r, d)...)
+	return respondWithWarnings(r, status, d.Name, ignored, append(warnings, h.queueWarnings(r, d)...)...)
 }
 
 // parseDeclaration checks what the client has asked for, before any defaults are added.
@@ -111,6 +116,10 @@ func (h *queueHandler) parseDeclaration(r *httpserver.Request, body *queueChange
 		}
 		d.SetDeadLetters(target, true)
 	}
+	// A wrong name comes before the permissions, or the user would ask for ACLs on a topic that cannot be used.
+	if target := d.Value(meta.KeyDeadLetterTopic); target != "" && target != d.Before.Options.DeadLetterTopic {
+		return d, h.broker.View().CheckDeadLetterName(target)
+	}
 	return d, nil
 }
 
@@ -132,8 +141,8 @@ func (h *queueHandler) configure(r *httpserver.Request, d *queue.Declaration, to
 		if err := h.changes.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, true); err != nil && !isMissingDeadLetterTopic(err) {
 			return err
 		}
-		if err := h.changes.addTopic(r, meta.NewDeadLetterTopic(target)); err != nil && !errors.Is(err, meta.ErrTopicExists) {
-			return fmt.Errorf("create dead-letter topic %s: %w", target, err)
+		if err := h.addDeadLetterTopic(r, target); err != nil {
+			return err
 		}
 	}
 	err = h.changes.alterConfigs(r, meta.ResourceGroup, groupOf(r), d.Configs, sponsor, false)
@@ -142,6 +151,36 @@ func (h *queueHandler) configure(r *httpserver.Request, d *queue.Declaration, to
 		err = h.broker.View().CheckDeadLetterTopic(target)
 	}
 	return err
+}
+
+func (h *queueHandler) addDeadLetterTopic(r *httpserver.Request, name string) error {
+	if err := h.changes.addTopic(r, meta.NewDeadLetterTopic(name)); err != nil && !errors.Is(err, meta.ErrTopicExists) {
+		return fmt.Errorf("create dead-letter topic %s: %w", name, err)
+	}
+	return nil
+}
+
+// repairDeadLetters does for a worker that relies on the queue's dead-letter topic what naming that topic would do,
+// but only if the letters cannot be stored otherwise.
+func (h *queueHandler) repairDeadLetters(r *httpserver.Request, d *queue.Declaration) error {
+	by := h.guard.callerOf(r)
+	if h.queues.PlanRepair(by, d) == (queue.Repair{}) {
+		return nil
+	}
+	// A node that is behind would bring back a topic that the queue no longer uses.
+	if err := h.broker.ConfirmMetadata(r.Context); err != nil {
+		return err
+	}
+	repair := h.queues.PlanRepair(by, d)
+	if repair.CreatesTopic {
+		if err := h.addDeadLetterTopic(r, repair.Topic); err != nil {
+			return err
+		}
+	}
+	if repair.Sponsor == nil {
+		return nil
+	}
+	return h.changes.alterConfigs(r, meta.ResourceGroup, groupOf(r), map[string]*string{meta.KeyDeadLetterTopic: &repair.Topic}, repair.Sponsor, false)
 }
 
 func isMissingDeadLetterTopic(err error) bool {

@@ -182,19 +182,28 @@ func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string,
 // error itself loses its identity on the way from the active controller.
 const MissingDeadLetterTopic = "does not exist; create it with " + KeyTakesDeadLetters + "=true"
 
+// CheckDeadLetterName returns an error unless a dead-letter topic may have the name. It reveals nothing about the topics that exist.
+func (v *View) CheckDeadLetterName(name string) error {
+	switch err, prefix := CheckTopicName(name), v.BrokerValue(KeyDeadLetterPrefix); {
+	case err != nil:
+		return fmt.Errorf("dead-letter topic: %s: %w", err.Error(), ErrInvalidConfig)
+	case strings.HasPrefix(name, "__"):
+		return fmt.Errorf("dead-letter topic %s must not begin with __: %w", name, ErrInvalidConfig)
+	case !strings.HasPrefix(name, prefix):
+		return fmt.Errorf("dead-letter topic %s must begin with %q, the value of %s: %w", name, prefix, KeyDeadLetterPrefix, ErrInvalidConfig)
+	}
+	return nil
+}
+
 // CheckDeadLetterTopic returns an error unless the topic takes dead letters, or will be created for
 // them. The nodes write dead letters with their own rights, so the topic has to opt in.
 func (v *View) CheckDeadLetterTopic(name string) error {
-	if err := CheckTopicName(name); err != nil {
-		return fmt.Errorf("dead-letter topic: %s: %w", err.Error(), ErrInvalidConfig)
+	if err := v.CheckDeadLetterName(name); err != nil {
+		return err
 	}
 	creates, _ := parseBool(v.BrokerValue(KeyCreateDeadLetters))
 	problem := ""
-	switch t, prefix := v.TopicByName(name), v.BrokerValue(KeyDeadLetterPrefix); {
-	case strings.HasPrefix(name, "__"):
-		problem = "must not begin with __"
-	case !strings.HasPrefix(name, prefix):
-		problem = fmt.Sprintf("must begin with %q, the value of %s", prefix, KeyDeadLetterPrefix)
+	switch t := v.TopicByName(name); {
 	case t == nil && !creates:
 		return fmt.Errorf("dead-letter topic %s %s: %w", name, MissingDeadLetterTopic, ErrInvalidConfig)
 	case t == nil:

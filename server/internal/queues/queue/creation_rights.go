@@ -57,10 +57,8 @@ func (s *Service) checkCreator(by Caller, d *Declaration, asksMore bool) error {
 		case !exists && !s.mayCreate(by.Client, target):
 			f.need(access.Create, topicNamed(target), waiver)
 		case s.mayFill(by.Client, d.Name, target), target == d.Before.Options.DeadLetterTopic:
-		case s.isShared(d.Name, target):
-			f.need(access.Write, topicNamed(target), waiver)
 		default:
-			f.need(access.Create, topicNamed(target), waiver)
+			f.need(s.leastToFill(d.Name, target), topicNamed(target), waiver)
 		}
 	}
 	for _, t := range d.Topics {
@@ -92,7 +90,8 @@ func (f *shortfall) err(queue string) error {
 	}
 	steps := "an administrator can add them with " + strings.Join(commands, " and ")
 	if len(f.waivers) > 0 {
-		steps += ", or you can ask for a less safe queue by setting " + strings.Join(f.waivers, " and ")
+		steps += ", or you can ask for a less safe queue by setting " + strings.Join(f.waivers, " and ") +
+			"; the queue keeps that choice even if you remove it from the worker, until you undo it with 'stela queue alter' and --dead-letters or --hold-retention"
 	}
 	return fmt.Errorf("%w: %s lacks permissions for the new queue %q; %s", access.ErrDenied, f.by.Client.Principal, queue, steps)
 }

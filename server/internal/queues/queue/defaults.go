@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/stela-db/stela/internal/shell"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 )
 
@@ -106,6 +107,22 @@ func (s *Service) AddDefaults(by Caller, d *Declaration) (choseTopic bool, err e
 		err = s.checkUnused(d, d.Value(meta.KeyDeadLetterTopic))
 	}
 	return choseTopic, err
+}
+
+// MissingDefaults returns a warning for each way in which the queue loses jobs although the declaration has not asked
+// for that. A queue keeps its configs, so a worker that no longer declines a default does not get it.
+// A declaration without topics does not come from a worker, and gets no warning.
+func (d *Declaration) MissingDefaults(view *meta.View) (warnings []string) {
+	o, alter := &d.Before.Options, "stela queue alter "+shell.Argument(d.Name)
+	if _, named := d.Configs[meta.KeyDeadLetterTopic]; !named && o.DeadLetterTopic == "" && len(d.Topics) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the queue drops failed jobs; to keep them, run '%s --dead-letters %s'", alter, view.DefaultDeadLetterTopic(d.Name)))
+	}
+	for _, t := range d.Topics {
+		if _, named := d.Configs[meta.KeyHoldRetention]; !named && !o.HoldsRetention && t.Options.RemovesRecords() {
+			warnings = append(warnings, fmt.Sprintf("topic %s removes old jobs even if they are not settled; to keep them, run '%s --hold-retention'", t.Name, alter))
+		}
+	}
+	return warnings
 }
 
 // checkUnused returns an error if a queue cannot have a dead-letter topic that it has not asked for.

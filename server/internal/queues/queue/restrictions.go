@@ -38,11 +38,8 @@ func (s *Service) Adopt(ctx context.Context, by Caller, d *Declaration) error {
 // It reports each of these only once, because workers repeat their declarations.
 func (d *Declaration) Warnings(g *meta.Group, topic *meta.Topic) (warnings []string) {
 	isNew, before := !d.Before.Consumes(topic.ID), &d.Before.Options
-	if isNew && d.isOpen(meta.KeyHoldRetention) && topic.Options.RemovesRecords() {
-		warnings = append(warnings, fmt.Sprintf("topic %s removes old jobs even if they are not settled; to keep them, run 'stela queue alter QUEUE --hold-retention'", topic.Name))
-	}
 	if g.Restricts(topic.ID) {
-		return warnings
+		return nil
 	}
 	remedy := fmt.Sprintf("; to prevent that, run 'stela queue alter QUEUE --topic %[1]s' as a user with AlterConfigs on topic %[1]s", topic.Name)
 	if g.Options.Delays && (isNew || !before.Delays) && g.Options.Expires(&topic.Options) && !topic.Options.Delays {

@@ -57,6 +57,14 @@ func (s *Service) mayFill(client *access.Client, queue, target string) bool {
 	return s.access.Authorizer.Allows(client, access.Write, topicNamed(target)) || !s.isShared(queue, target) && s.mayCreate(client, target)
 }
 
+// leastToFill returns the permission to ask for if mayFill is false.
+func (s *Service) leastToFill(queue, target string) access.Operation {
+	if s.isShared(queue, target) {
+		return access.Write
+	}
+	return access.Create
+}
+
 // mayHold reports whether the caller may make a queue hold back a topic's retention. An event store can never have one.
 func (s *Service) mayHold(by Caller, topic *meta.Topic) bool {
 	return topic.Options.EventStore || s.mayRestrict(by, topic)
@@ -123,7 +131,7 @@ func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*strin
 		return sponsor, err
 	}
 	if sponsor.Repeats && (target != g.Options.DeadLetterTopic || isOn(meta.KeyDeadLetterCopy) && !g.Options.CopyDeadLetters) {
-		err = s.require(by, access.Write, target)
+		err = s.require(by, s.leastToFill(name, target), target)
 	}
 	return sponsor, cmp.Or(err, s.require(by, access.Read, target))
 }
@@ -149,7 +157,7 @@ func (s *Service) checkNewTopic(by Caller, g *meta.Group, topic *meta.Topic) err
 	isFirst := len(s.broker.View().TopicsOf(g)) == 0
 	isPrepared := o.Sponsor.Principal != "" && isFirst
 	if !isPrepared && !s.mayFill(by.Client, g.Name, o.DeadLetterTopic) {
-		if err := s.require(by, access.Write, o.DeadLetterTopic); err != nil {
+		if err := s.require(by, s.leastToFill(g.Name, o.DeadLetterTopic), o.DeadLetterTopic); err != nil {
 			return fmt.Errorf("add topic %s to a queue with dead letters: %w", topic.Name, err)
 		}
 	}
@@ -175,11 +183,11 @@ func (s *Service) checkSponsor(o *meta.GroupOptions, source *meta.Topic) error {
 	}
 	err := s.access.Authorizer.Check(&o.Sponsor, access.Read, topicNamed(source.Name))
 	if err == nil && !s.mayCreate(&o.Sponsor, o.DeadLetterTopic) {
-		needed := access.Write
-		if view := s.broker.View(); view.TopicByName(o.DeadLetterTopic) == nil && view.CheckDeadLetterTopic(o.DeadLetterTopic) == nil {
-			needed = access.Create // The nodes would create it.
+		view, letters := s.broker.View(), topicNamed(o.DeadLetterTopic)
+		wouldCreate := view.TopicByName(o.DeadLetterTopic) == nil && view.CheckDeadLetterTopic(o.DeadLetterTopic) == nil
+		if wouldCreate || !s.access.Authorizer.Allows(&o.Sponsor, access.Write, letters) {
+			err = s.access.Authorizer.Check(&o.Sponsor, access.Create, letters)
 		}
-		err = s.access.Authorizer.Check(&o.Sponsor, needed, topicNamed(o.DeadLetterTopic))
 	}
 	if err != nil {
 		return fmt.Errorf("the user who set the queue's dead-letter topic lacks a permission; grant it, or set that topic again as another user: %w", err)

@@ -92,7 +92,7 @@ function warningsOf({ problem, dying, expired, failed, deadLetterTopic, deadLett
   return [
     problem && notice('bad', `Dead letters cannot be stored (${count(dying)} waiting).`, shorten(problem, 600)),
     deadLetters > 0 && notice('warn', `The queue has given up ${plural(deadLetters, 'message')}.`, 'Remove the cause of the errors, and then redrive the dead letters.'),
-    failed > 0 && !deadLetterTopic && notice('bad', `The queue has given up ${plural(failed, 'message')}.`, 'It has no dead-letter topic that you may see. To keep the next ones, run stela queue alter --dead-letters.'),
+    failed > 0 && !deadLetterTopic && notice('bad', `The queue has given up ${plural(failed, 'message')}.`, 'Either you lack Read on its dead-letter topic, or it has none. If it has none, keep the next ones with stela queue alter --dead-letters.'),
     expired > 0 && notice('warn', `Retention has removed records before they were settled (${count(expired)}).`, 'Add workers, raise the retention of the topic, or set share.retention.hold.enable.'),
   ];
 }
