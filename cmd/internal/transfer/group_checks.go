@@ -42,7 +42,11 @@ func (j *job) checkGroups(ctx context.Context) error {
 	if len(obstacles) == 0 {
 		return nil
 	}
-	return command.WithHint(fmt.Errorf("%s, so nothing was restored", strings.Join(obstacles, ", and ")),
+	outcome := "the restore stays unfinished"
+	if j.result.Created {
+		outcome = "nothing was restored"
+	}
+	return command.WithHint(fmt.Errorf("%s, so %s", strings.Join(obstacles, ", and "), outcome),
 		"stop any members or get the permissions, and repeat the command; %s", withoutGroups)
 }
 

@@ -95,7 +95,7 @@ func (j *job) rejectRecreated(ctx context.Context) error {
 		return err // The comparison decides about a topic with records.
 	}
 	return command.WithHint(fmt.Errorf("topic %s has been created again and is empty, so nothing was restored", j.Topic),
-		"stop its clients, which would create it once more, run 'stela topic delete %s', and repeat the command; "+
+		"stop the clients or workers that would create it once more, run 'stela topic delete %s', and repeat the command; "+
 			"--append fills the topic as it is, without the old partitions, configs and offsets", j.Topic)
 }
 
