@@ -11,42 +11,83 @@ import (
 )
 
 // NewestAccess returns the newest point of the reader's cluster, or of the last cluster that has replaced
-// it, with the users and ACLs of that point. The rules are nil if it is the reader's own point.
+// it, with the users and ACLs that are left by then. The rules are nil if it is the reader's own point.
 func (r *Reader) NewestAccess() (*Point, *access.Rules, error) {
-	chain, at := r.newestPoint()
-	if !at.After(r.Time) {
+	succession := r.succession()
+	if _, at := succession[len(succession)-1].newest(); !at.After(r.Time) {
 		return &r.Point, nil, nil
 	}
-	newest := &Reader{ctx: r.ctx, store: r.store, dir: chain.dir()}
-	view, err := newest.readMetadata(at)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read the users and ACLs of the newest point, %s: %w", FormatTime(at), err)
-	}
-	return &newest.Point, view.Access(), nil
+	return r.accessAfter(succession)
 }
 
-// newestPoint follows the clusters that have replaced the point's. One that has run beside its predecessor
-// was a drill or a clone, whose passwords and revocations do not concern the original.
-func (r *Reader) newestPoint() (newest *Chain, at time.Time) {
-	clusters := r.clusters()
-	family := r.reachableClusters(func(a, b clusterChains) bool { return a.cameFrom(b) || b.cameFrom(a) })
+// accessAfter returns the access at the end of a succession. A cluster that has forked off before the reader's point
+// has never had what was granted in between, so only its changes since the fork count.
+func (r *Reader) accessAfter(succession []clusterChains) (*Point, *access.Rules, error) {
+	last := len(succession) - 1
+	chain, at := succession[last].newest()
+	newest, rules, err := r.readAccess(chain, at)
+	fork, forkedAt := r.findFork(chain)
+	if err != nil || last == 0 || fork == nil {
+		return newest, rules, err
+	}
+	_, base, err := r.readAccess(fork, forkedAt)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, earlier, err := r.accessAfter(succession[:last])
+	if err == nil {
+		rules, err = earlier.Merge(base, rules)
+	}
+	return newest, rules, err
+}
+
+// succession returns the point's cluster and those that have replaced it, in order. One that has run beside its
+// predecessor was a drill or a clone, whose passwords and revocations do not concern the original.
+func (r *Reader) succession() []clusterChains {
+	clusters, family := r.clusters(), r.family()
 	began := func(id string) time.Time {
 		first, _ := clusters[id].period()
 		return first
 	}
 	slices.SortFunc(family, func(a, b string) int { return began(a).Compare(began(b)) })
-	current := clusters[r.Cluster]
+	succession := []clusterChains{clusters[r.Cluster]}
 	for _, id := range family {
-		if _, ended := current.period(); began(id).After(ended) {
-			current = clusters[id]
+		if _, ended := succession[len(succession)-1].period(); began(id).After(ended) {
+			succession = append(succession, clusters[id])
 		}
 	}
-	for i, c := range current {
-		if n := len(c.Points); n > 0 && !c.Points[n-1].Before(at) {
-			newest, at = &current[i], c.Points[n-1]
+	return succession
+}
+
+// findFork returns the last point that the histories of the reader's point and of a chain share. The result is
+// nil if that is the reader's point itself, or if the location does not have it.
+func (r *Reader) findFork(other *Chain) (*Chain, time.Time) {
+	own, shared := r.clusters()[r.Cluster][0], 0
+	for shared < min(len(own.lineage), len(other.lineage)) && own.lineage[shared] == other.lineage[shared] {
+		shared++
+	}
+	fork := r.Time.UnixMilli()
+	for _, origins := range [][]int64{own.origins, other.origins} {
+		if shared < len(origins) {
+			fork = min(fork, origins[shared])
 		}
 	}
-	return newest, at
+	for i, c := range r.chains {
+		at := slices.IndexFunc(c.Points, func(t time.Time) bool { return t.UnixMilli() == fork })
+		if at >= 0 && fork < r.Time.UnixMilli() && slices.Equal(c.lineage, own.lineage[:shared]) {
+			return &r.chains[i], c.Points[at]
+		}
+	}
+	return nil, time.Time{}
+}
+
+func (r *Reader) readAccess(chain *Chain, at time.Time) (*Point, *access.Rules, error) {
+	point := &Reader{ctx: r.ctx, store: r.store, dir: chain.dir()}
+	view, err := point.readMetadata(at)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the users and ACLs of the point %s: %w", FormatTime(at), err)
+	}
+	return &point.Point, view.Access(), nil
 }
 
 // readMetadata opens a point of the reader's chain, and reads no other shard than the metadata.

@@ -176,3 +176,35 @@ func TestRestoreNeedsTheNewestAccess(t *testing.T) {
 		undone.wantAccess("ann:4096, bob:4096")
 	})
 }
+
+// The first restore went too far back. Its cluster never had eve, so it has not revoked her access.
+func TestSuccessorRevokesOnlyWhatItHad(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		old, early := withUsers(t)
+		old.setUser("eve", 4096)
+		old.setUser("joe", 4096)
+		old.createACL(reading("events").Allow("User:eve").AllowHosts("*"))
+		time.Sleep(lossLimit)
+		at := time.Now()
+		time.Sleep(time.Second)
+		old.deleteUser("joe")
+		old.StopAll()
+		replace := func(from time.Time, change func(*cluster)) {
+			time.Sleep(time.Second)
+			c := old.restore(from, old.backUp)
+			change(c)
+			time.Sleep(lossLimit)
+			c.StopAll()
+		}
+		replace(early, func(c *cluster) {
+			c.deleteUser("ann")
+			c.setUser("bob", 5000)
+		})
+		old.restore(at).wantAccess("ALLOW User:eve events, bob:5000, eve:4096")
+
+		// A revocation counts although a later cluster has never had the user.
+		replace(at, func(c *cluster) { c.deleteUser("eve") })
+		replace(early, func(*cluster) {})
+		old.restore(at).wantAccess("ALLOW User:eve events, bob:5000")
+	})
+}

@@ -10,7 +10,8 @@ import (
 type clusterChains []Chain
 
 // checkUnambiguous fails if the operator may mean another cluster than the chosen one, of those that had
-// used the store by a time. Only a cluster that came from another and took over from it is no such case.
+// used the store by a time. That is not so if one came from the other and took over from it, or if the
+// chosen one has replaced an earlier restore of their common ancestor.
 func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error {
 	const around = 5 * time.Minute
 	clusters := map[string]clusterChains{}
@@ -27,12 +28,33 @@ func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error 
 		other := clusters[c.Cluster]
 		from, to := other.period()
 		ranBeside := from.Before(point) && to.After(first) && to.After(point.Add(-around))
-		if ranBeside || !own.cameFrom(other) && !other.cameFrom(own) {
-			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as %s or %s",
-				c.Cluster, chosen.Cluster, other.offer(at), own.offer(at))
+		isReplaced := to.Before(first) && c.Name < own[0].Name && shareAncestor(clusters, own, other)
+		if ranBeside || !isReplaced && !own.cameFrom(other) && !other.cameFrom(own) {
+			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as %s or %s; "+
+				"if you have abandoned one of them, delete its chains with 'stela backup forget LOCATION/CHAIN --delete'",
+				chosen.Cluster, c.Cluster, own.offer(at), other.offer(at))
 		}
 	}
 	return nil
+}
+
+func shareAncestor(clusters map[string]clusterChains, a, b clusterChains) bool {
+	for _, ancestor := range clusters {
+		if a.cameFrom(ancestor) && b.cameFrom(ancestor) {
+			return true
+		}
+	}
+	return false
+}
+
+// newest returns the last point.
+func (chains clusterChains) newest() (chain *Chain, at time.Time) {
+	for i, c := range chains {
+		if n := len(c.Points); n > 0 && !c.Points[n-1].Before(at) {
+			chain, at = &chains[i], c.Points[n-1]
+		}
+	}
+	return chain, at
 }
 
 // period returns the times of the first and the last point.

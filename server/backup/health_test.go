@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/backup"
 )
 
 func (c *cluster) wantHealth(want string) {
@@ -172,7 +173,7 @@ func TestUnrelatedClustersAreToldApart(t *testing.T) {
 }
 
 func TestRestoreDoesNotChooseBetweenRestoredClusters(t *testing.T) {
-	eachInBubble(t, map[string]bool{"siblings": false, "restored from elsewhere": true}, func(t *testing.T, elsewhere bool) {
+	eachInBubble(t, map[string]bool{"siblings side by side": false, "restored from elsewhere": true}, func(t *testing.T, elsewhere bool) {
 		first, at := withSecret(t)
 		first.StopAll()
 		origins := []*cluster{first, first}
@@ -181,14 +182,39 @@ func TestRestoreDoesNotChooseBetweenRestoredClusters(t *testing.T) {
 			origins = origins[:1]
 			origins[0].StopAll()
 		}
+		var running []*cluster
 		for _, origin := range origins {
-			time.Sleep(time.Hour)
-			c := origin.restore(at, first.backUp)
+			time.Sleep(time.Minute)
+			running = append(running, origin.restore(at, first.backUp))
+			time.Sleep(lossLimit)
+		}
+		for _, c := range running {
+			c.append("person", "later")
+			c.StopAll()
+		}
+		_, err := first.tryRestore(time.Time{})
+		if text := fmt.Sprint(err); !strings.Contains(text, "both backed up") || !strings.Contains(text, "stela backup forget") {
+			t.Errorf("the restore returned %v", err)
+		}
+	})
+}
+
+func TestSecondRestoreReplacesTheFirst(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		first, at := withSecret(t)
+		first.StopAll()
+		for _, id := range []string{"abandoned", "kept"} {
+			time.Sleep(time.Second)
+			c := first.restore(at, first.backUp)
+			c.append("person", id)
 			time.Sleep(lossLimit)
 			c.StopAll()
 		}
-		if _, err := first.tryRestore(time.Time{}); !strings.Contains(fmt.Sprint(err), "both backed up") {
-			t.Errorf("the restore returned %v", err)
+		first.restore(time.Time{}).want("person", "secret kept")
+		first.restore(time.Time{}).createBackup()
+		from, err := backup.Open(t.Context(), first.store, at)
+		if first.check(err); len(from.OldChains()) != 3 {
+			t.Errorf("the old chains are %v, want the three continuous ones", from.OldChains())
 		}
 	})
 }

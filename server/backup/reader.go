@@ -80,6 +80,23 @@ func (r *Reader) RelatedClusters() []string {
 	return r.reachableClusters(clusterChains.cameFrom)
 }
 
+// OldChains returns the names of the continuous chains of the point's cluster and its relatives. A cluster that is
+// restored from the point never deletes them.
+func (r *Reader) OldChains() (names []string) {
+	family := r.family()
+	for _, c := range r.chains {
+		if c.Continuous && !c.Expired && slices.Contains(family, c.Cluster) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// family returns the IDs of the clusters that restores and recoveries link to the point's, in either direction.
+func (r *Reader) family() []string {
+	return r.reachableClusters(func(a, b clusterChains) bool { return a.cameFrom(b) || b.cameFrom(a) })
+}
+
 // clusters returns the chains by the IDs of their clusters.
 func (r *Reader) clusters() map[string]clusterChains {
 	clusters := map[string]clusterChains{}

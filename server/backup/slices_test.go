@@ -153,6 +153,30 @@ func TestSlicesRestoreWithoutTheTier(t *testing.T) {
 	})
 }
 
+func TestVerifyChainReadsSharedSlices(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, _ := startTiered(t, 1)
+		shared, single := c.chains()[0].Name, c.createBackup()
+		c.StopAll()
+		want := func(chain string, problems int) {
+			t.Helper()
+			result, err := backup.VerifyChain(t.Context(), c.store, chain, func(_, _ int64) {})
+			if c.check(err); result.Chains != 1 || len(result.Problems) != problems {
+				t.Errorf("chain %s: %+v, want %d problems", chain, result, problems)
+			}
+		}
+		want(shared, 0)
+		for _, key := range c.keys("slices/") {
+			if strings.Contains(key, "shard-") {
+				c.check(c.store.Delete(t.Context(), key))
+				break
+			}
+		}
+		want(shared, 1)
+		want(single, 0)
+	})
+}
+
 func TestSlicesExpireWithTheirLastChain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, _ := startTiered(t, 1, shortRetention)

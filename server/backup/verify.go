@@ -57,10 +57,17 @@ func (v *Verification) RepairCopies(ctx context.Context, store, from blob.Store)
 // Verify reads all objects of all chains, checks their checksums and those of their batches, and checks
 // that every point has the objects that it needs. It changes nothing, and may run during a backup.
 func Verify(ctx context.Context, store blob.Store, progress func(done, total int64)) (*Verification, error) {
+	return VerifyChain(ctx, store, "", progress)
+}
+
+// VerifyChain is like Verify, but reads only the chain with a name, unless that is "". It reads the shared copies
+// of slices if the chain needs any.
+func VerifyChain(ctx context.Context, store blob.Store, name string, progress func(done, total int64)) (*Verification, error) {
 	dirs, err := listChains(ctx, store)
 	if err != nil {
 		return nil, err
 	}
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool { return name != "" && dir != name+"/" })
 	v := &verifier{ctx: ctx, store: store, progress: progress}
 	v.copies = map[string]tier.Object{}
 	listings := make([]listing, len(dirs))
@@ -74,8 +81,10 @@ func Verify(ctx context.Context, store blob.Store, progress func(done, total int
 			}
 		}
 	}
-	if err := v.verifyShared(dirs); err != nil {
-		return nil, err
+	if name == "" && !slices.Contains(dirs, "") { // Otherwise the caller means one chain.
+		if err := v.verifyShared(); err != nil {
+			return nil, err
+		}
 	}
 	for i, dir := range dirs {
 		if err := v.verifyChain(dir, listings[i]); err != nil {
@@ -114,7 +123,7 @@ type verifier struct {
 	store    blob.Store
 	progress func(done, total int64)
 	total    int64
-	shared   copySizes
+	shared   copySizes // nil until they have been read
 
 	// These fields describe the points of the present chain.
 	needs     map[shardState]ShardPoint // the last point that builds on each state
@@ -130,10 +139,7 @@ type shardState struct {
 }
 
 // verifyShared reads the shared copies of slices. It must follow the listings of the chains that name them.
-func (v *verifier) verifyShared(chains []string) (err error) {
-	if slices.Contains(chains, "") { // The location is one chain.
-		return nil
-	}
+func (v *verifier) verifyShared() (err error) {
 	if v.shared, err = listCopies(v.ctx, v.store, ""); err != nil {
 		return err
 	}
@@ -154,7 +160,10 @@ func (v *verifier) verifyListed(chain string) (err error) {
 		dir = chain
 		copies, err = listCopies(v.ctx, v.store, dir)
 	case chain == "":
-		return errors.New("the chain shares its slices with others; name the directory above it")
+		return errors.New("the chain shares its slices with others; keep it under its own name, with slices/ beside it")
+	case copies == nil:
+		err = v.verifyShared()
+		copies = v.shared
 	}
 	for i := range v.listed {
 		o := &v.listed[i]

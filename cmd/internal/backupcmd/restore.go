@@ -36,6 +36,8 @@ type restoreReport struct {
 
 	Revocations []server.Revocation `json:"revocations"` // after the point
 	WithRevoked bool                `json:"withRevoked"` // They were not repeated.
+
+	OldChains []string `json:"oldChains"` // They do not expire in the new cluster.
 }
 
 // NewRestore returns the command 'stela restore'.
@@ -122,6 +124,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
 		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: describeAccess(restored, config.WithRevoked),
 		Revocations: append([]server.Revocation{}, restored.Revocations...), WithRevoked: config.WithRevoked,
+		OldChains: append([]string{}, from.OldChains()...),
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
@@ -153,6 +156,12 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	}
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
+	if len(r.OldChains) > 0 {
+		t.Add("old backup", "the new cluster never deletes it, so it keeps erased data; unless this is a drill, delete it once the new cluster's backup goes back far enough")
+	}
+	for _, chain := range r.OldChains {
+		t.Add("later", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
+	}
 	return g.Print(r, t)
 }
 

@@ -64,6 +64,7 @@ afterwards. The exit status is 1 if anything is damaged or missing.
 
 // check verifies the objects, and repairs those that --repair-from has.
 func (v *backupVerify) check(ctx context.Context, location string) (found *backup.Verification, repaired int, err error) {
+	location, chain := backups.SplitChain(location)
 	store, err := backups.Open(location, v.Getenv)
 	var cold blob.Store
 	if err == nil && v.repairFrom != "" {
@@ -74,7 +75,7 @@ func (v *backupVerify) check(ctx context.Context, location string) (found *backu
 	}
 	progress := backups.StartProgress(v.Err, "checking")
 	defer progress.Stop()
-	found, err = backup.Verify(ctx, store, func(done, total int64) { progress.Set("checking", done, total) })
+	found, err = backup.VerifyChain(ctx, store, chain, func(done, total int64) { progress.Set("checking", done, total) })
 	if err == nil && cold != nil {
 		progress.Set("repairing", 0, 0)
 		repaired, err = found.RepairCopies(ctx, store, cold)

@@ -98,6 +98,16 @@ func SplitChain(location string) (parent, chain string) {
 	return cmp.Or(parent, "."), chain
 }
 
+// WithChain returns the location of a chain. The given location may name another chain beside it.
+func WithChain(location, chain string) string {
+	parent, _ := SplitChain(location)
+	base, query, hasQuery := strings.Cut(parent, "?")
+	if base = strings.TrimRight(base, "/") + "/" + chain; hasQuery {
+		return base + "?" + query
+	}
+	return base
+}
+
 // OpenTier returns the tier at a location, which may be "".
 func OpenTier(location string, getenv func(string) (string, bool)) (t server.Tier, err error) {
 	if location != "" {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -24,6 +25,30 @@ func (r *Rules) Revocations(later *Rules, openWithoutACL bool) ([]Row, []Revocat
 		return cmp.Or(cmp.Compare(a.Action, b.Action), cmp.Compare(a.What, b.What))
 	})
 	return v.rows, v.described
+}
+
+// Merge returns these rules with the changes that have led from base to other. Where both have changed the
+// same user, ACL or token, other wins.
+func (r *Rules) Merge(base, other *Rules) (*Rules, error) {
+	var changed []Row
+	left := map[string][]byte{} // the rows of base that other lacks, as far as it has been visited
+	err := cmp.Or(base.Rows(func(row Row) error {
+		left[string(row.Key)] = row.Value
+		return nil
+	}), other.Rows(func(row Row) error {
+		if value, had := left[string(row.Key)]; !had || !bytes.Equal(value, row.Value) {
+			changed = append(changed, row)
+		}
+		delete(left, string(row.Key))
+		return nil
+	}))
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(left)) {
+		changed = append(changed, Row{Key: []byte(key)})
+	}
+	return r.Apply(changed...)
 }
 
 // A revoker collects the result of Revocations.
