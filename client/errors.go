@@ -17,6 +17,10 @@ var ErrStreamNotFound = errors.New("no such stream")
 // ErrNoErasure is wrapped by the error of asking for the erasure of a stream that has none.
 var ErrNoErasure = errors.New("the stream was never erased")
 
+// ErrDataRemains is wrapped by the error of waiting for an erasure that is done in its own topic, if the topics in
+// Erasure.RemainsIn still have the data.
+var ErrDataRemains = errors.New("the data remains")
+
 // ErrOutOfRange is wrapped by the error of reading an offset that the log does not have.
 var ErrOutOfRange = errors.New("offset is not in the log")
 

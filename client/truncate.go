@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/internal/sleep"
@@ -106,6 +107,9 @@ type Erasure struct {
 	Detail       string  `json:"detail,omitempty"`
 	// Copies lists the queues that have asked for copies of the topic's events. Those copies stay.
 	Copies []KeptCopies `json:"copies,omitempty"`
+	// RemainsIn lists the restored copies of the topic, or its original, that still have the data although the
+	// erasure is done. A name is empty without Describe on its topic.
+	RemainsIn []string `json:"remainsIn,omitempty"`
 }
 
 // KeptCopies names a queue and its dead-letter topic. Both are empty without Describe on the queue.
@@ -114,14 +118,30 @@ type KeptCopies struct {
 	Topic string `json:"deadLetterTopic,omitempty"`
 }
 
-// Done reports whether the data has left the disks of all nodes.
+// Done reports whether the topic's data has left the disks of all nodes. See also Err.
 func (e Erasure) Done() bool { return e.State == "done" }
+
+// Err returns an error that wraps ErrDataRemains if other topics still have the data.
+func (e Erasure) Err() error {
+	if len(e.RemainsIn) == 0 {
+		return nil
+	}
+	var places []string
+	for _, topic := range e.RemainsIn {
+		places = append(places, "topic "+cmp.Or(topic, "(which you may not describe)"))
+	}
+	return fmt.Errorf("the erasure is done in this topic, but after a topic restore %w in %s; erase it there too, or delete the copy and repeat the erasure",
+		ErrDataRemains, strings.Join(places, " and "))
+}
 
 // String describes the status in one line, for progress messages.
 func (e Erasure) String() string {
 	text := e.State
 	if len(e.PendingNodes) > 0 {
 		text += fmt.Sprintf(" on nodes %v", e.PendingNodes)
+	}
+	if len(e.RemainsIn) > 0 {
+		text += " only in this topic"
 	}
 	if e.Detail != "" {
 		text += ": " + e.Detail
@@ -140,7 +160,7 @@ func (s *Stream) Erasure(ctx context.Context) (status Erasure, err error) {
 
 // AwaitErasure waits until the stream's newest erasure is done. A node that is down keeps it
 // pending, and it goes on if ctx ends first. After two seconds, progress is called with the status,
-// and again whenever that changes; it may be nil.
+// and again whenever that changes; it may be nil. The error wraps ErrDataRemains if another topic has the data.
 func (s *Stream) AwaitErasure(ctx context.Context, progress func(Erasure)) error {
 	_, err := awaitErasure(ctx, fmt.Sprintf("%s stream %q", s.topic, s.key), progress, s.Erasure)
 	return err
@@ -152,7 +172,7 @@ func awaitErasure(ctx context.Context, name string, progress func(Erasure), read
 	for wait := minBackoff; ; wait = min(2*wait, maxBackoff) {
 		status, err := read(ctx)
 		if err != nil || status.Done() {
-			return status, err
+			return status, cmp.Or(err, status.Err())
 		}
 		if progress != nil && time.Since(began) >= quiet && status.String() != reported {
 			reported = status.String()

@@ -244,8 +244,19 @@ func (r *restorer) checkRoom(bytes int64) error {
 func (r *restorer) eraseLater(restored *recovery.Restored) error {
 	view := restored.View()
 	r.Topics, r.Partitions = view.TopicCount(), view.PartitionCount()
+	copies := map[record.TopicID][]*meta.Topic{} // by their originals
+	for topic := range view.Topics() {
+		if name, id := topic.RestoredFrom(); name != "" && topic.Options.EventStore {
+			copies[id] = append(copies[id], topic)
+		}
+	}
 	return r.from.Erasures(func(erasures []backup.Erasure, sameCluster bool) error {
 		for _, e := range erasures {
+			for _, topic := range copies[e.Topic] {
+				if err := r.eraseInCopy(restored, topic, e); err != nil {
+					return err
+				}
+			}
 			if err := r.erase(restored, e, sameCluster); err != nil {
 				return err
 			}
@@ -294,6 +305,20 @@ func (r *restorer) erase(restored *recovery.Restored, e backup.Erasure, sameClus
 		}
 	}
 	return nil
+}
+
+// eraseInCopy applies an erasure to what a topic restore has copied from the erased topic.
+func (r *restorer) eraseInCopy(restored *recovery.Restored, topic *meta.Topic, e backup.Erasure) (err error) {
+	changed := false
+	if e.Record == nil {
+		changed, err = restored.EraseCopied(topic, e.Key, e.Before)
+	} else if number := e.Record.Partition; int(number) < len(topic.Partitions) && topic.HasCopied(number, e.Record.Offset) {
+		changed, err = restored.EraseRecord(topic.Partitions[number], e.Record.Offset, e.Record.Timestamp)
+	}
+	if changed {
+		r.LaterErasures++
+	}
+	return err
 }
 
 func (r *restorer) reportUnerased(restored *recovery.Restored, topic *meta.Topic, e backup.Erasure) error {

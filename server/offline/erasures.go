@@ -3,6 +3,7 @@ package offline
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
@@ -10,6 +11,7 @@ import (
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/queues/delivery"
+	"github.com/stela-db/stela/server/internal/recovery"
 )
 
 // A Stored describes a topic of the directory to a cluster that may have erased some of it since.
@@ -22,40 +24,55 @@ type Stored struct {
 // laterErasures are what Export leaves out of one topic, although the directory has it.
 type laterErasures struct {
 	streams map[string]int64
-	records map[imports.ErasedRecord]bool
+	// inherited has the streams of the topic that this one was restored from. They cover only the copied events.
+	inherited map[string]int64
+	records   map[imports.ErasedRecord]bool
 	// subjects has the erased records that the topic's dead letters may be about. They name no queue.
 	subjects map[delivery.Subject]bool
 }
 
-// RepeatErasures makes Export redact what a cluster has erased of a topic, as the cluster did. For dead
-// letters, it also asks about the topics that they are about.
+// RepeatErasures makes Export redact what a cluster has erased of a topic, as the cluster did. It also
+// asks about the original of a restored copy, and about the topics that dead letters are about.
 func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Stored) (*imports.Erasures, error)) error {
 	topic := r.broker.View().TopicByName(name)
 	if topic == nil || r.erased[name] != nil {
 		return nil
 	}
-	stored := Stored{Name: name, ID: topic.ID, EventStore: topic.Options.EventStore, Partitions: map[int32]record.Partition{}}
-	_, ends, err := r.Bounds(name)
+	found, err := r.askAbout(imports.Original{Name: name, ID: topic.ID}, topic.Options.EventStore, ask)
 	if err != nil {
 		return err
 	}
-	for number, p := range topic.Partitions {
-		if ends[number] > 0 {
-			stored.Partitions[int32(number)] = p.Partition
+	inherited := &imports.Erasures{}
+	if original, id := topic.RestoredFrom(); original != "" {
+		if inherited, err = r.askAbout(imports.Original{Name: original, ID: id}, topic.Options.EventStore, ask); err != nil {
+			return err
 		}
 	}
-	found, err := ask(stored)
-	if err != nil {
-		return err
-	}
-	later := &laterErasures{streams: found.Streams, records: map[imports.ErasedRecord]bool{}, subjects: map[delivery.Subject]bool{}}
-	for _, erased := range found.Records {
+	later := &laterErasures{streams: found.Streams, inherited: inherited.Streams, records: map[imports.ErasedRecord]bool{}, subjects: map[delivery.Subject]bool{}}
+	for _, erased := range slices.Concat(found.Records, inherited.Records) {
 		later.records[erased] = true
 	}
 	if r.erased[name] = later; !topic.Options.TakesDeadLetters {
 		return nil
 	}
 	return r.findErasedSubjects(ctx, name, ask)
+}
+
+// askAbout describes a topic to ask. The directory may lack it, if it is the original of a copy.
+func (r *Reader) askAbout(original imports.Original, isEventStore bool, ask func(Stored) (*imports.Erasures, error)) (*imports.Erasures, error) {
+	stored := Stored{Original: original, EventStore: isEventStore, Partitions: map[int32]record.Partition{}}
+	if topic := r.broker.View().TopicByName(original.Name); topic != nil && topic.ID == original.ID {
+		_, ends, err := r.Bounds(original.Name)
+		if err != nil {
+			return nil, err
+		}
+		for number, p := range topic.Partitions {
+			if ends[number] > 0 {
+				stored.Partitions[int32(number)] = p.Partition
+			}
+		}
+	}
+	return ask(stored)
 }
 
 // Redacts reports whether RepeatErasures has made Export redact the versions of a stream below before.
@@ -76,7 +93,7 @@ func (r *Reader) findErasedSubjects(ctx context.Context, letters string, ask fun
 		if err = errors.Join(err, r.RepeatErasures(ctx, name, ask)); err != nil {
 			return err
 		}
-		if later := r.erased[name]; later == nil || len(later.streams)+len(later.records)+len(later.subjects) == 0 {
+		if later := r.erased[name]; later == nil || len(later.streams)+len(later.inherited)+len(later.records)+len(later.subjects) == 0 {
 			continue
 		}
 		_, err = r.Export(ctx, name, func(line *recordline.Record) error {
@@ -104,8 +121,8 @@ func (r *Reader) eraseLater(topic *meta.Topic, line *recordline.Record) (before 
 	content, isErased := line.Content(), false
 	if line.Key == nil {
 		isErased = later.records[imports.ErasedRecord{Partition: line.Partition, Offset: line.Offset, Timestamp: line.Timestamp}]
-	} else if len(later.streams) > 0 {
-		if before = later.streams[imports.HashKey(line.Key)]; before > 0 {
+	} else if len(later.streams)+len(later.inherited) > 0 {
+		if before, err = r.erasedBefore(topic, later, line); err == nil && before > 0 {
 			isErased, before, err = r.isBefore(topic, line, before)
 		}
 	}
@@ -118,6 +135,20 @@ func (r *Reader) eraseLater(topic *meta.Topic, line *recordline.Record) (before 
 	}
 	line.Key, line.Value, line.Headers = content.Key, content.Value, content.Headers
 	return before, err
+}
+
+// erasedBefore returns the version before which the stream of a line was erased later, or 0.
+func (r *Reader) erasedBefore(topic *meta.Topic, later *laterErasures, line *recordline.Record) (int64, error) {
+	hash := imports.HashKey(line.Key)
+	own, inherited := later.streams[hash], later.inherited[hash]
+	if inherited <= own || !topic.HasCopied(line.Partition, record.Offset(line.Offset)) {
+		return own, nil
+	}
+	copied, err := recovery.CopiedVersions(r.index, topic, line.Key)
+	if copied > 0 { // Otherwise the topic has no versions yet.
+		inherited = min(inherited, copied)
+	}
+	return max(own, inherited), err
 }
 
 // isBefore reports whether an event has a version below another, and limits that one to the stream's end. Before

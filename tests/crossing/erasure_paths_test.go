@@ -99,6 +99,10 @@ var diskPaths = []path{
 		p.run("topic", "export", p.name, p.export())
 		p.run("topic", "import", p.name+".import", p.export())
 		p.restore(p.name + ".restore")
+	}, erase: func(p *person) {
+		if _, err := p.stela("stream", "erase", p.name, erasedKey, "--before", "end"); !mentions(err, "remains in topic copied.restore") {
+			p.t.Errorf("the erasure does not name the restored copy: %v", err)
+		}
 	}, exempt: []string{"copied.import", "copied.restore"}},
 	{name: "restored", write: (*person).writeStore, revive: (*person).restoreStore},
 	{name: "recreated", write: func(p *person) { p.writeTopic(p.name) }, copy: func(p *person) {

@@ -1,7 +1,9 @@
 package streamcmd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -69,18 +71,18 @@ func (c *recordErase) run(ctx context.Context, topic string) error {
 	}
 	if !c.noWait {
 		status, err = cl.AwaitRecordErasure(ctx, topic, c.partition, c.offset, func(e client.Erasure) { fmt.Fprintf(c.Err, "the erasure is %s\n", e) })
-		if err != nil {
+		if err != nil && !errors.Is(err, client.ErrDataRemains) {
 			return command.WithHint(err, "the erasure goes on; to wait for it, repeat the command")
 		}
 	}
-	nameCopies(c.Globals, status)
 	t := &command.Table{Header: []string{"PARTITION", "OFFSET", "ERASURE"}}
 	t.Add(c.partition, c.offset, status.String())
-	return c.Print(status, t)
+	return printErasure(c.Globals, status, status, t)
 }
 
-// nameCopies names the queues whose dead letters keep copies of erased events.
-func nameCopies(g *cli.Globals, status client.Erasure) {
+// printErasure names the queues whose dead letters keep copies of erased events, and prints the result. It
+// fails if another topic still has the data, which unlike those copies was never meant to stay.
+func printErasure(g *cli.Globals, status client.Erasure, result any, t *command.Table) error {
 	for _, kept := range status.Copies {
 		if kept.Queue == "" {
 			fmt.Fprintln(g.Err, "warning: a queue that you may not describe keeps its copies of failed events; ask an administrator to remove them")
@@ -89,4 +91,5 @@ func nameCopies(g *cli.Globals, status client.Erasure) {
 		fmt.Fprintf(g.Err, "warning: queue %s asks for copies of failed events, which stay in topic %s; remove them with 'stela topic trim'\n",
 			command.Escape(kept.Queue), kept.Topic)
 	}
+	return cmp.Or(g.Print(result, t), status.Err())
 }

@@ -48,7 +48,8 @@ func newStreamErase(g *cli.Globals) *cobra.Command {
 		Short: "Remove the data of a stream's events from all disks",
 		Long: `Truncate a stream and remove the data of those events from every node's disk,
 which cannot be undone. Their key, ids, sources, types and tags stay. Dead
-letters lose the workers' errors about the events.
+letters lose the workers' errors about the events. If a restored copy of the
+topic still has the events, the command names it, and its exit status is 1.
 
 The command waits until all nodes are done, including nodes that are down. The
 erasure goes on if you interrupt the command. Resume the wait with --wait-only,
@@ -124,10 +125,9 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return command.WithHint(err, "the erasure goes on; to wait for it, use --wait-only instead of --before")
 	}
-	nameCopies(c.Globals, status)
 	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
 	t.Add(result.Start, result.Version, status.String())
-	return c.Print(truncatedStream{result, &status}, t)
+	return printErasure(c.Globals, status, truncatedStream{result, &status}, t)
 }
 
 // startErasure goes through all steps again if the whole stream is erased already. People repeat the command
@@ -195,15 +195,15 @@ func (c *streamTruncate) resume(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return err
 	}
-	nameCopies(c.Globals, status)
 	t := &command.Table{Header: []string{"BEFORE", "ERASURE"}}
 	t.Add(status.Before, status.String())
-	return c.Print(status, t)
+	return printErasure(c.Globals, status, status, t)
 }
 
 func (c *streamTruncate) awaitErasure(ctx context.Context, stream *client.Stream) (client.Erasure, error) {
 	if !c.noWait {
-		if err := stream.AwaitErasure(ctx, func(e client.Erasure) { fmt.Fprintf(c.Err, "the erasure is %s\n", e) }); err != nil {
+		err := stream.AwaitErasure(ctx, func(e client.Erasure) { fmt.Fprintf(c.Err, "the erasure is %s\n", e) })
+		if err != nil && !errors.Is(err, client.ErrDataRemains) {
 			return client.Erasure{}, err
 		}
 	}

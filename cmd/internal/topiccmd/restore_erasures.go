@@ -30,7 +30,7 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 		}
 		return from.RepeatErasures(ctx, name, func(stored offline.Stored) (*imports.Erasures, error) {
 			live, err := cluster.Identify(ctx, stored.Name)
-			if err != nil {
+			if err != nil && stored.Name == name { // The user may be unable to describe the original of a copy.
 				return nil, err
 			}
 			// Only an event store has erasures, but an ordinary topic may have been converted before its deletion.
@@ -39,7 +39,10 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 			if !isNeeded && (!isDeleted || c.BrokersNamed && !c.HTTPNamed) {
 				return found, nil
 			}
-			switch err = c.askErasures(ctx, cluster, stored, isDeleted, found); {
+			if err == nil {
+				err = c.askErasures(ctx, cluster, stored, isDeleted, found)
+			}
+			switch {
 			case err == nil:
 			case !isNeeded || c.withErased:
 				cluster.Note("events that the cluster has erased in topic %s may return: %v", stored.Name, err)

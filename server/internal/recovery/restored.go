@@ -1,8 +1,10 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"sort"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/members"
@@ -76,6 +78,32 @@ func (r *Restored) EraseRecord(at meta.PartitionInfo, offset record.Offset, time
 		layout.ErasedRecord{Partition: at.Partition, Offset: offset, Timestamp: timestamp}.Write(batch, at.Shard)
 		return nil
 	})
+}
+
+// EraseCopied is Erase for the events that a topic restore has copied into an event store.
+func (r *Restored) EraseCopied(topic *meta.Topic, key []byte, before int64) (changed bool, err error) {
+	copied, err := CopiedVersions(r.Index, topic, key)
+	if err != nil {
+		return false, err
+	}
+	return r.Erase(topic.Partitions[streams.PartitionFor(key, len(topic.Partitions))], key, min(before, copied))
+}
+
+// CopiedVersions returns how many events of a stream a restore has copied into an event store. The later ones are
+// the topic's own, whatever its original has at their versions.
+func CopiedVersions(db *index.Index, topic *meta.Topic, key []byte) (int64, error) {
+	number := streams.PartitionFor(key, len(topic.Partitions))
+	id := topic.Partitions[number].Partition
+	newest, err := db.Versions(id, key, -1, 1, true)
+	if err != nil || len(newest) == 0 {
+		return 0, err
+	}
+	copied := sort.Search(int(newest[0].Version+1), func(version int) bool {
+		found, failed := db.Versions(id, key, int64(version), 1, false)
+		err = cmp.Or(err, failed)
+		return len(found) == 0 || !topic.HasCopied(number, found[0].Offset)
+	})
+	return int64(copied), err
 }
 
 // MayHave reports whether a topic may have unerased records of a key that were, or later became, its events

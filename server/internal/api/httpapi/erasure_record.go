@@ -9,6 +9,8 @@ import (
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
+	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
 )
@@ -33,8 +35,7 @@ func (h *erasureHandler) eraseRecord(r *httpserver.Request) error {
 		return err
 	}
 	r.HTTP.Response.Header.Set("Location", r.PublicPath()+"/erasure")
-	status.Before = 0
-	return h.respondStatus(r, fasthttp.StatusAccepted, &status)
+	return h.respondRecordStatus(r, fasthttp.StatusAccepted, &status, p, offset)
 }
 
 // recordStatus says whether an erased record has left all disks.
@@ -53,8 +54,12 @@ func (h *erasureHandler) recordStatus(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusNotFound, "no-erasure", "the record has no erasure",
 			"the record at offset %d of partition %d was not erased by its position; start an erasure with DELETE", offset, p.Number())
 	}
+	return h.respondRecordStatus(r, fasthttp.StatusOK, &status, p, offset)
+}
+
+func (h *erasureHandler) respondRecordStatus(r *httpserver.Request, code int, status *erasure.Status, p *broker.Partition, offset record.Offset) error {
 	status.Before = 0 // A record has no version.
-	return h.respondStatus(r, fasthttp.StatusOK, &status)
+	return h.respondStatus(r, code, status, func(*meta.Topic) ([]string, error) { return p.RecordRemainsIn(r.Context, offset) })
 }
 
 func (h *erasureHandler) recordPlace(r *httpserver.Request) (*broker.Partition, record.Offset, error) {

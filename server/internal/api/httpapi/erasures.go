@@ -6,6 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
@@ -43,7 +44,9 @@ func (h *erasureHandler) streamStatus(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusNotFound, "no-erasure", "the stream has no erasure",
 			"no event of stream %q was erased; start an erasure with DELETE and erase=true", truncate(r.Variable("stream")))
 	}
-	return h.respondStatus(r, fasthttp.StatusOK, &status)
+	return h.respondStatus(r, fasthttp.StatusOK, &status, func(topic *meta.Topic) ([]string, error) {
+		return h.broker.StreamRemainsIn(r.Context, topic, []byte(r.Variable("stream")), status.Before)
+	})
 }
 
 // keptCopies names a queue whose dead letters keep their copies, unless the client may not describe it.
@@ -52,19 +55,33 @@ type keptCopies struct {
 	Topic string `json:"deadLetterTopic,omitempty"`
 }
 
-func (h *erasureHandler) respondStatus(r *httpserver.Request, code int, status *erasure.Status) error {
+// respondStatus calls remainsIn once the erasure is done, for the other topics that still have the data.
+func (h *erasureHandler) respondStatus(r *httpserver.Request, code int, status *erasure.Status, remainsIn func(*meta.Topic) ([]string, error)) error {
 	response := struct {
 		State        string       `json:"state"`
 		Before       int64        `json:"before"`
 		PendingNodes []int32      `json:"pendingNodes,omitempty"`
 		Detail       string       `json:"detail,omitempty"`
 		Copies       []keptCopies `json:"copies,omitempty"`
-	}{"pending", status.Before, status.PendingNodes, status.Detail, nil}
+		RemainsIn    []string     `json:"remainsIn,omitempty"`
+	}{"pending", status.Before, status.PendingNodes, status.Detail, nil, nil}
 	if status.Done {
 		response.State = "done"
 	}
 	view := h.broker.View()
 	topic := view.TopicByName(r.Variable("topic"))
+	if status.Done && topic != nil {
+		names, err := remainsIn(topic)
+		if err != nil {
+			return definite(err)
+		}
+		for _, name := range names {
+			if !h.guard.allows(r, access.Describe, access.Resource{Type: access.Topic, Name: name}) {
+				name = ""
+			}
+			response.RemainsIn = append(response.RemainsIn, name)
+		}
+	}
 	for g := range view.Groups() {
 		switch {
 		case topic == nil || !g.KeepsCopiesOf(topic):
