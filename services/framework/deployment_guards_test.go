@@ -157,7 +157,10 @@ func TestStreamsThatAreParkedAlreadyBlockNoRelease(t *testing.T) {
 		g.must(g.deploy(0, dividing("fix", 0, withIndex), false))
 		time.Sleep(5 * time.Second)
 		g.expectPlan(dividing("relapse", 1, withIndex), "status 1")
-		g.expectPlan(dividing("bug", 1), "status 0", "park their streams (1, ")
+
+		// A new build with the first release's declarations cannot be told from a rollback, which must be able to start.
+		g.expectPlan(dividing("second try", 2), "status 1", "c.AcceptParkedStreams(1)")
+		g.expectPlan(dividing("bug", 1), "status 1", "park their streams (1, ")
 		g.must(g.deploy(0, dividing("bug", 1), true))
 	})
 }

@@ -56,7 +56,7 @@ func (l *sharedLog) eventDrop(p state.RecordPosition) checkpoints.Drop {
 }
 
 func (l *sharedLog) inputDrop(r *client.Record) checkpoints.Drop {
-	return checkpoints.Drop{RecordPosition: positionOf(r), TopicID: l.topics.id(r.Topic), InputTime: max(1, r.Time.UnixMilli())}
+	return l.eventDrop(positionOf(r)).OfInput(r.Time)
 }
 
 func (l *sharedLog) isDroppedInput(r *client.Record) bool {

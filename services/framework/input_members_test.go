@@ -107,9 +107,42 @@ func TestMemberThatOlderEventsLackIsOptionalAtFirst(t *testing.T) {
 		g.stop(0)
 		g.expectPlan(tipping[tip](nil), "status 0")
 		g.expectPlan(tipping[tipWithNote](nil), "status 1", "lack Note", "omitempty")
-		g.expectRejection(tipping[tipWithNote](nil), true, "omitempty")
 		g.must(g.deploy(0, tipping[tipWithTag](nil), true))
 		g.expectPlan(tipping[tipWithNote](nil), "status 0", "lack Note, so their writer must not be rolled back")
+	})
+}
+
+func TestStartChecksOnlyWaitingInputsAndTheNewest(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.appendForeign("tips", "a", "given", `{"Cents":1}`)
+		g.must(g.deploy(0, tipping[tip](nil), false))
+		g.awaitInvoices(func(s Status) bool { return s.Appended == 1 })
+		g.expectRejection(tipping[tipWithNote](nil), true, "omitempty")
+
+		g.appendForeign("tips", "b", "given", `{"Cents":1}`)
+		time.Sleep(time.Second)
+		g.appendForeign("tips", "c", "given", `{"Cents":1,"Note":""}`)
+		g.expectRejection(tipping[tipWithNote](nil), true, "omitempty")
+
+		g.must(g.deploy(0, tipping[tip](nil), true))
+		g.awaitInvoices(func(s Status) bool { return s.Appended == 2 })
+		g.stop(0)
+		g.expectPlan(tipping[tipWithNote](nil), "status 1", "lack Note")
+		g.must(g.deploy(0, tipping[tipWithNote](nil), true))
+	})
+}
+
+func TestDroppedInputRejectsNoRelease(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.appendForeign("tips", "a", "given", `{"malformed":true}`)
+		time.Sleep(time.Second)
+		g.appendForeign("tips", "b", "given", `{"Cents":1,"Note":""}`)
+		g.must(g.deploy(0, tipping[tip](nil), false))
+		g.awaitInvoices(func(s Status) bool { return s.Parked == 1 && s.Appended == 1 })
+		g.expectPlan(tipping[tipWithNote](nil), "status 1", "lack Note")
+		_, err := g.instances[0].Load().ops.Component("invoices").DropParked(g.t.Context(), ParkedChoice{All: true})
+		g.must(err)
+		g.expectPlan(tipping[tipWithNote](nil), "status 0")
 	})
 }
 

@@ -52,6 +52,12 @@ type Drop struct {
 	InputTime int64 `json:"inputTime,omitempty"`
 }
 
+// OfInput returns the drop that skips the record only as an input, given the record's time.
+func (d Drop) OfInput(at time.Time) Drop {
+	d.InputTime = max(1, at.UnixMilli())
+	return d
+}
+
 // A DeclaredReaction is written by the first instance that has the reaction.
 type DeclaredReaction struct {
 	Reaction

@@ -23,8 +23,9 @@ func (c *comparison) compareParked(p Program) {
 			probe.changed, probe.accepted = now.changedTypes(c.latest(), topic), max(probe.accepted, c.latest().AcceptsParked)
 		}
 		text := "the release cannot fold stored events of topic " + topic + ", so it would park their streams"
-		// No caller depends on the streams of a new component yet, and a rollback cannot add the line that accepts them.
-		if len(c.Past) == 0 && (now.Topic == "" || c.isNew()) || p.HasRunBefore() {
+		// No caller depends on the streams of a new component yet. A rollback cannot add the line that accepts them, so it
+		// may start. The plan still rejects it, because new code with an earlier release's declarations looks the same.
+		if len(c.Past) == 0 && (now.Topic == "" || c.isNew()) || p.HasRunBefore() && !p.IsPlan {
 			c.noteIf(probe, "%s", text)
 		} else {
 			c.rejectIf(probe, text, "")

@@ -36,8 +36,9 @@ func (c *comparison) checkRequired(p Program, was, now Read, member string) {
 		c.rejectIf(&probe, text, remedy)
 	case len(writer.Past) > 0 && !writer.IsEmpty && writer.latest().Events[now.Type].lacks(member):
 		c.reject(fmt.Sprintf("the running release of %s writes %s without %s, and this one parks such inputs", writer.Release.Label(), now.Input, member), remedy)
-	case was.Input == now.Input && !was.Members.Has(member) && !c.isRollback():
+	case p.IsPlan && was.Input == now.Input && !was.Members.Has(member) && !c.isRollback():
 		// The writer may be rolled back to the form of any stored event. A later release can take that risk by removing the tag.
+		// A start leaves this to the plan, because the instance would not be ready until it had read the whole topic.
 		probe.All = true
 		c.rejectIf(&probe, text, remedy)
 	default:

@@ -13,28 +13,22 @@ import (
 // hidden replaces each personal value. It is the stored form of a forgotten one, so hiding it again changes nothing.
 const hidden = `{"$forgotten":true}`
 
-// blanks are the canonical values of the members that a digest leaves out.
-var blanks = []string{`null`, `false`, `0`, `""`, `[]`, `{}`, `"0001-01-01T00:00:00Z"`, hidden}
-
 // Digest returns a short text that is equal for inputs with the same type and JSON value. It leaves out what is
 // encrypted, because a writer encrypts anew for each attempt, and what the layout marks as personal, because a hash
 // would confirm a guess after the person was forgotten. Data that is no JSON counts byte by byte.
 //
-// A member with a zero value counts as missing, because a writer whose type has got a new member adds it to a retry.
-// That holds even for a pointer or a map: a rule that asked the layout would change a digest when the reader's type changes.
-//
 // Digests are stored in the log, so their computation must never change.
 func (l *Layout) Digest(eventType string, data []byte) string {
-	return digest(eventType, l.canonical(data, writer{withoutBlanks: true}))
+	return digest(eventType, l.canonical(data, false))
 }
 
 // DigestWithoutStrings is a Digest that also leaves out all strings. It differs from every other Digest.
 func DigestWithoutStrings(eventType string, data []byte) string {
-	return "~" + digest(eventType, (*Layout)(nil).canonical(data, writer{withoutBlanks: true, withoutStrings: true}))
+	return "~" + digest(eventType, (*Layout)(nil).canonical(data, true))
 }
 
 // Hide returns JSON with the same Digest, but without the personal values.
-func (l *Layout) Hide(data []byte) []byte { return l.canonical(data, writer{}) }
+func (l *Layout) Hide(data []byte) []byte { return l.canonical(data, false) }
 
 // HasHidden reports whether a result of Hide has had a personal value.
 func HasHidden(data []byte) bool { return bytes.Contains(data, []byte(hidden)) }
@@ -45,12 +39,12 @@ func digest(eventType string, canonical []byte) string {
 }
 
 // canonical returns the one spelling that all texts of a JSON value share.
-func (l *Layout) canonical(data []byte, w writer) []byte {
+func (l *Layout) canonical(data []byte, withoutStrings bool) []byte {
 	switch {
 	case len(data) == 0: // A type reads both as its zero value.
 		return []byte("{}")
 	case json.Valid(data):
-		w.rest = data
+		w := writer{scanner{data}, withoutStrings}
 		return w.appendValue(make([]byte, 0, len(data)+16), w.token(), l)
 	case l != nil && l.isPersonal:
 		return []byte(hidden)
@@ -60,7 +54,7 @@ func (l *Layout) canonical(data []byte, w writer) []byte {
 
 type writer struct {
 	scanner
-	withoutStrings, withoutBlanks bool
+	withoutStrings bool
 }
 
 func (w *writer) appendValue(out, first []byte, l *Layout) []byte {
@@ -90,23 +84,17 @@ func (w *writer) appendObject(out []byte, l *Layout) []byte {
 	type member struct {
 		name       []byte
 		start, end int // in out
-		isBlank    bool
 	}
 	start, list := len(out), make([]member, 0, 8)
 	for token := w.token(); !closes(token); token = w.token() {
 		m := member{name: unquote(token), start: len(out)}
 		layout, _ := l.member(m.name)
-		out = append(appendString(out, m.name), ':')
-		value := len(out)
-		out = w.appendValue(out, w.token(), layout)
-		m.end, m.isBlank = len(out), slices.ContainsFunc(blanks, func(blank string) bool { return string(out[value:]) == blank })
+		out = w.appendValue(append(appendString(out, m.name), ':'), w.token(), layout)
+		m.end = len(out)
 		list = append(list, m)
 	}
 	if len(list) == 1 && (string(list[0].name) == "$personal" || string(list[0].name) == "$forgotten") {
 		return append(out[:start], hidden...)
-	}
-	if w.withoutBlanks {
-		list = slices.DeleteFunc(list, func(m member) bool { return m.isBlank })
 	}
 	slices.SortStableFunc(list, func(a, b member) int { return bytes.Compare(a.name, b.name) })
 	unsorted := len(out)

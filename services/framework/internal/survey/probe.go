@@ -170,8 +170,9 @@ func (e *eventProbes) visit(r *client.Record) {
 // match counts a record for the probes that apply to it. It returns its type, or a text that is none if it does not count.
 func (e *eventProbes) match(r *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
 	decoded, isEvent := e.decode(*r)
-	position := state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
-	if !isEvent || e.checkpoints.HasDrop(checkpoints.Drop{RecordPosition: position, TopicID: e.topicID}) {
+	drop := checkpoints.Drop{RecordPosition: state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}, TopicID: e.topicID}
+	_, isInput := e.waiting[decoded.Type]
+	if !isEvent || e.checkpoints.HasDrop(drop) || isInput && e.checkpoints.HasDrop(drop.OfInput(r.Time)) {
 		return "\x00"
 	}
 	value := sync.OnceValue(func() (value any) {
