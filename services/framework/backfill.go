@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -22,8 +23,8 @@ import (
 // returns Refuse, so no crash, rebuild or other instance repeats it. After any other error handle runs again later,
 // and the stream decides on nothing else until it has succeeded.
 //
-// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. The first instance that then starts
-// without it ends the backfill for good, so a rollback does not run it again. Another name is another backfill.
+// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. Deploying a release without it
+// then ends the backfill for good, so a rollback does not run it again. Another name is another backfill.
 func Backfill[S any](c *Entity[S], name string, handle func(d *Decider, s S) error) {
 	checkName("backfill", name, slices.ContainsFunc(c.backfills, func(b backfill) bool { return b.name == name }))
 	b := backfill{name: name, id: outbox.BackfillID(name)}
@@ -164,7 +165,12 @@ func lendRecord(draft *Draft, cause string) bool {
 
 // backfillEndings returns the entries that end the finished backfills which this release does not declare. Its new
 // streams do not record that they need none of those, so an instance that has the declaration would take them for old ones.
-func (l *sharedLog) backfillEndings(partitions int32) (entries []checkpoints.Entry) {
+//
+// An instance that only restarts ends nothing. It may be an old one in a rollout, whose new streams need the backfill.
+func (l *sharedLog) backfillEndings(partitions int32, identity string) (entries []checkpoints.Entry) {
+	if last := l.Instance(identity); last.Release == l.release.Release.ID() && last.Build == cmp.Or(l.definition.build, ownBuild()) {
+		return nil
+	}
 	finished, _ := l.Backfills(partitions)
 	for _, name := range finished {
 		if !slices.Contains(l.definition.declared.Backfills, name) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
 func TestPlanOfABackfill(t *testing.T) {
@@ -84,6 +85,42 @@ func TestFinishedBackfillStaysFinished(t *testing.T) {
 		g.awaitStatus(0, func(s Status) bool { return s.PendingBackfills == 0 })
 		g.expectBonuses("old")
 	})
+}
+
+func TestRestartOfAnOldInstanceEndsNoBackfill(t *testing.T) {
+	withGym(t, func(g *gym) {
+		with, without := bonusRelease(g, ""), g.release(gymRelease{})
+		g.roll(without, false)
+		g.command(0, "old", "visit", 0)
+		g.stop(1)
+		g.must(g.deploy(0, with, true))
+		g.expectBonuses("old")
+		g.expectPlan(without, "backfill bonus has finished")
+
+		g.must(g.deploy(1, without, true))
+		g.command(1, "late", "visit", 0)
+		g.must(g.deploy(1, with, true))
+		g.expectBonuses("late", "old")
+	})
+}
+
+func TestRestartOfASessionEndsNoBackfill(t *testing.T) {
+	for _, isRestart := range []bool{false, true} {
+		with, without := bonusRelease(&gym{}, "").components(nil)[0].Definition(), (&gym{}).release(gymRelease{}).components(nil)[0].Definition()
+		release := &admission{Component: deploy.Component{Release: without.declared}, recorded: make(chan struct{})}
+		if isRestart {
+			close(release.recorded)
+		}
+		l := &sharedLog{env: &env{definition: &without, release: release}, Log: checkpoints.NewLog()}
+		for _, entry := range []checkpoints.Entry{{Release: &without.declared}, {Release: &with.declared}, {Backfill: &checkpoints.Backfill{Name: "bonus"}}} {
+			record, err := entry.Record("gym-checkpoints")
+			succeed(t, err)
+			l.Apply(record)
+		}
+		if ends := slices.ContainsFunc(l.releaseEntries(1, "new"), func(e checkpoints.Entry) bool { return e.Backfill != nil }); ends == isRestart {
+			t.Errorf("restart: %t, but the backfill ends: %t", isRestart, ends)
+		}
+	}
 }
 
 func TestStoppedBackfillGoesOn(t *testing.T) {

@@ -78,6 +78,17 @@ func (l *Log) applyInstance(id string, r *client.Record) {
 	}
 }
 
+// Instance returns what an instance has said about itself last, or the zero value.
+func (l *Log) Instance(id string) Instance {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var entry Entry
+	if json.Unmarshal(l.instances[id].value, &entry) != nil || entry.Instance == nil {
+		return Instance{}
+	}
+	return *entry.Instance
+}
+
 // ParkedEvents returns Instance.Parked of all instances that have the build which started last.
 func (l *Log) ParkedEvents() map[state.RecordPosition]bool {
 	l.mu.Lock()
