@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/routing"
 	"github.com/stela-db/stela/services/framework/internal/timers"
@@ -85,6 +86,8 @@ type Definition struct {
 	firstNames    firstNames
 
 	acceptedRetention []string // from ReadModel.AcceptRetention
+
+	bodies map[string]*jsonmembers.Layout // of an entity's commands
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used
@@ -165,6 +168,9 @@ type Input struct {
 	hashes    *fingerprint   // of a record
 	before    time.Time      // the start of its reaction, if an earlier StartAt has added the input later
 	turn      timers.Turn    // among the timers of its stream
+
+	// layout is that of a command's type if the framework has encoded Value from a Go value, and otherwise nil.
+	layout *jsonmembers.Layout
 }
 
 // An Intent is an external call that the log says is to be made.

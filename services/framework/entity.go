@@ -176,7 +176,7 @@ func (c *Entity[S]) Definition() Definition {
 		decideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
-		sources: c.sources, personal: c.personal, decideWithKeys: c.decide,
+		sources: c.sources, personal: c.personal, decideWithKeys: c.decide, bodies: c.bodies,
 	}
 	if c.renamed != "" {
 		d.Name, d.firstName = c.renamed, c.name

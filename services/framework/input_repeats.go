@@ -3,7 +3,9 @@ package framework
 import (
 	"bytes"
 	"net/http"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/stela-db/stela/client"
@@ -35,7 +37,7 @@ func (in *Input) fingerprint() *fingerprint {
 		f = &fingerprint{}
 	}
 	f.once.Do(func() {
-		data, layout := in.Value, (*jsonmembers.Layout)(nil)
+		data, layout, command := in.Value, (*jsonmembers.Layout)(nil), in.layout
 		if r, ok := in.Data.(routed); ok && in.record != nil {
 			data, layout = in.record.Value, r.layout
 		}
@@ -50,12 +52,45 @@ func (in *Input) fingerprint() *fingerprint {
 			if data, err = marshal(in.Data); err != nil { // It may have personal values in plaintext.
 				return
 			}
+			if in.Topic == "" && in.Data != nil {
+				command = layoutOf(reflect.TypeOf(in.Data))
+			}
 		}
 		if in.ID != event.ExternalID(in.Topic, in.Partition, in.Offset) && !event.IsComparedByGateway(in.Source, in.Type) {
-			f.digest = layout.Digest(in.Type, data)
+			f.digest = digests(layout.Digest, in.Type, data, command)
 		}
 	})
 	return f
+}
+
+// layouts has the layout of each type that Service.Command has got, by its reflect.Type.
+var layouts sync.Map
+
+func layoutOf(t reflect.Type) *jsonmembers.Layout {
+	l, found := layouts.Load(t)
+	if !found {
+		l, _ = layouts.LoadOrStore(t, jsonmembers.Of(t))
+	}
+	return l.(*jsonmembers.Layout)
+}
+
+// digests returns the digest of an input's JSON. If the framework has encoded a command from a Go value, command is the
+// layout of its type, and the digest without zero fields follows after a dot. That one stays the same when the type gets
+// a field, and the first one is that of the same command from a client.
+func digests(digest func(string, []byte) string, inputType string, data []byte, command *jsonmembers.Layout) string {
+	whole := digest(inputType, data)
+	if command != nil {
+		if short := digest(inputType, command.WithoutZeros(data)); short != whole {
+			return whole + "." + short
+		}
+	}
+	return whole
+}
+
+// shareDigest reports whether two results of digests have one in common.
+func shareDigest(a, b string) bool {
+	others := strings.Split(b, ".")
+	return slices.ContainsFunc(strings.Split(a, "."), func(digest string) bool { return slices.Contains(others, digest) })
 }
 
 // A recognition says whether a stream has had an input before.
@@ -87,7 +122,7 @@ func (c *Core) recognize(tx *state.Tx, stream string, in *Input) (r recognition)
 	case stored == "" || r.digest == "" || stored == r.digest:
 		r.isRepeat = true
 	case r.cause.Origin == commandOrigin:
-		r.isRepeat = stored == jsonmembers.DigestWithoutStrings(in.Type, in.Value)
+		r.isRepeat = shareDigest(stored, r.digest) || shareDigest(stored, digests(jsonmembers.DigestWithoutStrings, in.Type, in.Value, in.layout))
 		r.isReused = !r.isRepeat
 	default:
 		r.cause.Origin, r.digest = r.cause.Origin+"."+r.digest, ""
@@ -102,7 +137,7 @@ func (r *recognition) remember(tx *state.Tx, in *Input, records []client.Event) 
 	// confirm a guess of it after the person was forgotten.
 	encrypts := func(e client.Event) bool { return bytes.Contains(e.Data, []byte(`{"$personal":`)) }
 	if r.cause.Origin == commandOrigin && in.Value != nil && !jsonmembers.HasHidden(in.Value) && slices.ContainsFunc(records, encrypts) {
-		r.digest = jsonmembers.DigestWithoutStrings(in.Type, in.Value)
+		r.digest = digests(jsonmembers.DigestWithoutStrings, in.Type, in.Value, in.layout)
 	}
 	if tx.PutCause(r.cause, records[0].Time); r.digest != "" {
 		tx.SetCauseDigest(r.cause, r.digest)

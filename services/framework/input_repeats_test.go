@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -61,7 +60,7 @@ func TestInputsWithOneID(t *testing.T) {
 		itemRecord("ordered", `{ "Card": {"$personal":{"data":"b"}}, "Cents": 100 }`),
 		itemRecord("ordered", `{"Cents":3}`),
 		itemRecord("added", `{"Cents":3}`),
-		itemRecord("ordered", `{"Cents":20,"Currency":""}`),
+		itemRecord("ordered", `{"Cents":20}`),
 	}
 	for _, c := range []struct {
 		name           string
@@ -170,44 +169,43 @@ func TestCommandsWithOneKey(t *testing.T) {
 	})
 }
 
-// A sender, such as a route that decodes the client's body, encodes a command with a type that changes between releases.
-func TestRetryOutlastsNewMembers(t *testing.T) {
-	type extended struct {
-		soldLot
+func TestInputsThatDifferInZerosAreNoRepeats(t *testing.T) {
+	core, _ := foldNotes(t, itemTill().Definition())
+	var inputs []Input
+	for _, member := range []string{`"emailOptIn":false`, `"smsOptIn":false`, `"stock":{"a":0}`, `"stock":{"b":0}`, `"stock":{"b":0}`} {
+		in, err := core.Input(itemRecord("ordered", `{"Cents":1,`+member+`}`))
+		succeed(t, err)
+		inputs = append(inputs, in)
+	}
+	draft, err := core.Decide("o", inputs, time.Unix(1, 0))
+	succeed(t, err)
+	if billed := slices.DeleteFunc(draft.Events, func(e client.Event) bool { return e.Type != "billed" }); len(billed) != 4 {
+		t.Errorf("%d of 4 different inputs have taken effect", len(billed))
+	}
+}
+
+type (
+	refund         struct{ Cents int }
+	extendedRefund struct {
+		refund
 		Currency string
-		Rates    []int
-		Due      time.Time
-		Address  struct{ Floor int }
-		Mail     personal.Value[string] `personal:"stream"`
+		Stock    map[string]int
 	}
-	checkout := func(h *house, stream string, body any, isRepeat bool) {
-		h.t.Helper()
-		data, err := personal.Reveal(body)
-		h.must(err)
-		var response CommandResponse
-		_, err = h.instances[0].Load().ops.web.Do(t.Context(), web.Call{
-			Method: http.MethodPost, Path: "/invoices/" + stream + "/checkout", Headers: map[string]string{"Idempotency-Key": "k"},
-			Body: json.RawMessage(data), Into: &response,
-		})
-		if err != nil || response.Duplicate != isRepeat {
-			h.t.Errorf("%s gets %+v and %v", data, response, err)
-		}
+)
+
+func (refund) EventType() string { return "refund" }
+
+func TestCommandWithoutJSONOutlastsNewFields(t *testing.T) {
+	digest := func(data event.Event) string {
+		in := Input{StoredEvent: event.StoredEvent{ID: "k", Type: data.EventType(), Data: data}}
+		return in.fingerprint().digest
 	}
-	before := auction{after: func(c *Entity[invoice]) {
-		Command(c, "checkout", func(d *Decider, _ invoice, lot soldLot) error { return d.Append(lot) })
-	}}
-	after := auction{after: func(c *Entity[invoice]) {
-		Command(c, "checkout", func(d *Decider, _ invoice, lot extended) error { return d.Append(lot.soldLot) })
-	}}
-	withHouse(t, func(h *house) {
-		h.must(h.deploy(0, before, false))
-		checkout(h, "a", &soldLot{7}, false)
-		h.must(h.deploy(0, after, false))
-		checkout(h, "a", &extended{soldLot: soldLot{7}}, true)
-		checkout(h, "b", &extended{soldLot: soldLot{7}}, false)
-		h.must(h.deploy(0, before, false))
-		checkout(h, "b", &soldLot{7}, true)
-	})
+	if first := digest(refund{7}); !shareDigest(first, digest(extendedRefund{refund: refund{7}})) || shareDigest(first, digest(refund{8})) {
+		t.Error("a zero field counts, or an amount does not")
+	}
+	if shareDigest(digest(extendedRefund{Stock: map[string]int{"a": 0}}), digest(extendedRefund{Stock: map[string]int{"b": 0}})) {
+		t.Error("the entries of a map do not count")
+	}
 }
 
 // A countedList counts how often it is decoded.

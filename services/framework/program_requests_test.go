@@ -1,13 +1,16 @@
 package framework_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/web"
@@ -37,6 +40,74 @@ func TestParallelCommandsOfOneRequest(t *testing.T) {
 	if offsets, err := client.ParseOffsets(token); err != nil || offsets.Events() != count {
 		t.Errorf("the token %q covers %d of %d commands: %v", token, offsets.Events(), count, err)
 	}
+}
+
+// ordering is a release whose route decodes a body as C, and sends that value as a command.
+func ordering[C any]() []framework.Component {
+	c := jars("jars")
+	framework.Command(c, "order", func(d *framework.Decider, _ jar, _ C) error { return d.Append(jar{1}) })
+	return []framework.Component{c, framework.Route("POST /order/{id}", func(r *framework.Request) error {
+		var body C
+		if err := json.Unmarshal(r.Body(), &body); err != nil {
+			return err
+		}
+		response, err := r.Command("jars", r.Name("id"), "order", r.Header("Idempotency-Key"), body)
+		if err != nil {
+			return err
+		}
+		return r.JSON(http.StatusOK, response)
+	})}
+}
+
+func TestRetryOutlastsNewFields(t *testing.T) {
+	t.Parallel()
+	type (
+		before struct{ Beans, Lids int }
+		after  struct {
+			Beans, Lids int
+			Currency    string
+			Due         time.Time
+			Address     struct{ Floor int }
+			Mail        personal.Value[string] `personal:"stream"`
+			Stock       map[string]int
+			Email, SMS  *bool
+		}
+	)
+	cluster := testcluster.Embedded(t, 1)
+	p := startPantry(t, cluster, t.TempDir(), ordering[before]()...)
+	send := func(path, body, want string) {
+		t.Helper()
+		var response framework.CommandResponse
+		call := commandCall(path, "k", body)
+		call.Into = &response
+		raw, err := p.caller.Do(t.Context(), call)
+		got := map[bool]string{false: "new", true: "duplicate"}[response.Duplicate]
+		if err != nil {
+			got = fmt.Sprint(raw.Status)
+		}
+		if got != want {
+			t.Errorf("%s with %s: %s (%v), want %s", path, body, got, err, want)
+		}
+	}
+	send("/order/a", `{"Beans":7}`, "new")
+	send("/jars/a/order", `{"Beans":7,"Lids":0}`, "duplicate")
+	send("/jars/b/order", `{"Beans":7,"Lids":0}`, "new")
+	send("/jars/b/order", `{"Beans":7}`, "422")
+	send("/order/b", `{"Beans":7}`, "duplicate")
+
+	p.stop()
+	p = startPantry(t, cluster, t.TempDir(), ordering[after]()...)
+	send("/order/a", `{"Beans":7}`, "duplicate")
+	send("/order/a", `{"Beans":7,"Currency":"EUR"}`, "422")
+	send("/order/c", `{"Beans":7}`, "new")
+	send("/order/d", `{"Email":false}`, "new")
+	send("/order/d", `{"SMS":false}`, "422")
+	send("/order/e", `{"Stock":{"a":0}}`, "new")
+	send("/order/e", `{"Stock":{"b":0}}`, "422")
+
+	p.stop()
+	p = startPantry(t, cluster, t.TempDir(), ordering[before]()...)
+	send("/order/c", `{"Beans":7}`, "duplicate")
 }
 
 // allowPages responds to preflights, as a CORS middleware does.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
@@ -50,13 +51,15 @@ func (r *Request) use(component string, needed func(*routes) gatekeeper.Permissi
 func (r *Request) Command(entity, stream, command, key string, body any) (CommandResponse, error) {
 	a, err := r.use(entity, (*routes).writePermission)
 	data, isEncoded := body.([]byte)
+	var layout *jsonmembers.Layout
 	if err == nil && !isEncoded && body != nil {
+		layout = a.definition.bodies[command]
 		data, err = personal.Reveal(fastjson.Addressable(body))
 	}
 	if err != nil {
 		return CommandResponse{}, err
 	}
-	return a.command(r.Context(), command, stream, key, data, func(reached client.Offsets) {
+	return a.command(r.Context(), command, stream, key, data, layout, func(reached client.Offsets) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		reached = progress.Max(reached, r.written) // A parallel command may have got further.

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/history"
+	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 	"github.com/stela-db/stela/services/internal/fastjson"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
@@ -116,7 +117,7 @@ type CommandResponse struct {
 }
 
 func (a *routes) post(r *web.Request, name string) error {
-	response, err := a.command(r.Context(), name, r.Name("id"), r.Header("Idempotency-Key"), r.Body(), func(reached client.Offsets) { a.setToken(r, reached) })
+	response, err := a.command(r.Context(), name, r.Name("id"), r.Header("Idempotency-Key"), r.Body(), nil, func(reached client.Offsets) { a.setToken(r, reached) })
 	if err != nil {
 		return err
 	}
@@ -128,8 +129,8 @@ func (a *routes) setToken(r *web.Request, offsets client.Offsets) {
 }
 
 // command runs a command. It calls reached with the offsets that cover the state that the command has
-// written, or on which it was refused.
-func (a *routes) command(ctx context.Context, name, stream, key string, body []byte, reached func(client.Offsets)) (response CommandResponse, err error) {
+// written, or on which it was refused. layout becomes Input.layout.
+func (a *routes) command(ctx context.Context, name, stream, key string, body []byte, layout *jsonmembers.Layout, reached func(client.Offsets)) (response CommandResponse, err error) {
 	if key == "" {
 		return response, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
 	}
@@ -142,7 +143,7 @@ func (a *routes) command(ctx context.Context, name, stream, key string, body []b
 	}
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	result, err := a.service.command(ctx, command)
+	result, err := a.service.command(ctx, Input{StoredEvent: command, layout: layout})
 	if err == nil {
 		err = a.service.read(func(tx *state.Tx) error {
 			if offsets := a.service.session.reached(tx); len(offsets) > 0 {

@@ -283,12 +283,12 @@ func (s *Service) withStore(use func(store) error) error {
 // A command waits up to three seconds for a service that is starting, and up to six for a due timer of its stream. It
 // then fails with ErrNotReady.
 func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, error) {
-	result, err := s.command(ctx, in)
+	result, err := s.command(ctx, Input{StoredEvent: in})
 	result.version = 0 // Programs compare results with literals.
 	return result, err
 }
 
-func (s *Service) command(ctx context.Context, in event.StoredEvent) (Result, error) {
+func (s *Service) command(ctx context.Context, in Input) (Result, error) {
 	current, err := s.awaitSession(ctx)
 	if err != nil {
 		return Result{}, err
@@ -296,7 +296,7 @@ func (s *Service) command(ctx context.Context, in event.StoredEvent) (Result, er
 	if in.TraceParent == "" {
 		in.TraceParent = spans.TraceParent(ctx)
 	}
-	result, err := current.writer.command(ctx, s.definition.streamOf(in), in)
+	result, err := current.writer.command(ctx, s.definition.streamOf(in.StoredEvent), in)
 	if errors.Is(err, context.DeadlineExceeded) && current.writer.keyFailure.Load() != nil {
 		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
 	}

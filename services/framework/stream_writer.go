@@ -87,15 +87,16 @@ type streamWriter struct {
 
 // submit queues an input for its stream and waits for the result. The input waits for no timer.
 func (w *streamWriter) submit(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
-	return w.submitInTurn(ctx, stream, in, timers.Turn{})
+	return w.submitInTurn(ctx, stream, Input{StoredEvent: in})
 }
 
 // command is submit for an input that follows the timers which are due now.
-func (w *streamWriter) command(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
-	return w.submitInTurn(ctx, stream, in, timers.Turn{At: w.now(), Deadline: time.Now().Add(maxTimerWait)})
+func (w *streamWriter) command(ctx context.Context, stream string, in Input) (Result, error) {
+	in.turn = timers.Turn{At: w.now(), Deadline: time.Now().Add(maxTimerWait)}
+	return w.submitInTurn(ctx, stream, in)
 }
 
-func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in event.StoredEvent, turn timers.Turn) (Result, error) {
+func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in Input) (Result, error) {
 	type outcome struct {
 		result Result
 		err    error
@@ -107,7 +108,7 @@ func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in event
 	}
 	finished := make(chan outcome, 1)
 	w.queues.enqueue(stream, task{
-		input:     Input{StoredEvent: in, turn: turn},
+		input:     in,
 		abandoned: ctx.Done(),
 		callback:  func(result Result, err error) { finished <- outcome{result, err} },
 	})

@@ -19,16 +19,22 @@ const hidden = `{"$forgotten":true}`
 //
 // Digests are stored in the log, so their computation must never change.
 func (l *Layout) Digest(eventType string, data []byte) string {
-	return digest(eventType, l.canonical(data, false))
+	return digest(eventType, l.canonical(data, writer{}))
 }
 
 // DigestWithoutStrings is a Digest that also leaves out all strings. It differs from every other Digest.
 func DigestWithoutStrings(eventType string, data []byte) string {
-	return "~" + digest(eventType, (*Layout)(nil).canonical(data, true))
+	return "~" + digest(eventType, (*Layout)(nil).canonical(data, writer{withoutStrings: true}))
 }
 
 // Hide returns JSON with the same Digest, but without the personal values.
-func (l *Layout) Hide(data []byte) []byte { return l.canonical(data, false) }
+func (l *Layout) Hide(data []byte) []byte { return l.canonical(data, writer{}) }
+
+// WithoutZeros is Hide, but also leaves out the members that the type reads as if they were missing: the fields of
+// structs with their zero values. A map keeps all its entries, and a pointer that is set keeps its member.
+func (l *Layout) WithoutZeros(data []byte) []byte {
+	return l.canonical(data, writer{withoutZeros: true})
+}
 
 // HasHidden reports whether a result of Hide has had a personal value.
 func HasHidden(data []byte) bool { return bytes.Contains(data, []byte(hidden)) }
@@ -39,12 +45,12 @@ func digest(eventType string, canonical []byte) string {
 }
 
 // canonical returns the one spelling that all texts of a JSON value share.
-func (l *Layout) canonical(data []byte, withoutStrings bool) []byte {
+func (l *Layout) canonical(data []byte, w writer) []byte {
 	switch {
 	case len(data) == 0: // A type reads both as its zero value.
 		return []byte("{}")
 	case json.Valid(data):
-		w := writer{scanner{data}, withoutStrings}
+		w.rest = data
 		return w.appendValue(make([]byte, 0, len(data)+16), w.token(), l)
 	case l != nil && l.isPersonal:
 		return []byte(hidden)
@@ -54,7 +60,7 @@ func (l *Layout) canonical(data []byte, withoutStrings bool) []byte {
 
 type writer struct {
 	scanner
-	withoutStrings bool
+	withoutStrings, withoutZeros bool
 }
 
 func (w *writer) appendValue(out, first []byte, l *Layout) []byte {
@@ -88,8 +94,13 @@ func (w *writer) appendObject(out []byte, l *Layout) []byte {
 	start, list := len(out), make([]member, 0, 8)
 	for token := w.token(); !closes(token); token = w.token() {
 		m := member{name: unquote(token), start: len(out)}
-		layout, _ := l.member(m.name)
-		out = w.appendValue(append(appendString(out, m.name), ':'), w.token(), layout)
+		layout, i := l.member(m.name)
+		out = append(appendString(out, m.name), ':')
+		value := len(out)
+		if out = w.appendValue(out, w.token(), layout); w.withoutZeros && i >= 0 && string(out[value:]) == l.fields[i].zero {
+			out = out[:m.start]
+			continue
+		}
 		m.end = len(out)
 		list = append(list, m)
 	}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/client/personal"
 )
@@ -30,6 +31,8 @@ type field struct {
 	depth               int  // of embedded structs; as in Go, the shallowest field hides others of its name
 	isTagged, isPointer bool // Either makes the member optional.
 	isWritten           bool // The JSON has the member even if it is zero.
+	// zero is the result of WithoutZeros that the field reads like a missing member, or "" if there is none.
+	zero string
 }
 
 func (f *field) isRequired() bool { return !f.isTagged && !f.isPointer }
@@ -46,8 +49,8 @@ func (b builder) layoutOf(t reflect.Type) *Layout {
 	}
 	l := &Layout{}
 	b[t] = l
-	switch pointer := reflect.PointerTo(t); {
-	case pointer.Implements(reflect.TypeFor[json.Unmarshaler]()), pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+	switch {
+	case decodesItself(t):
 		marking, _ := personal.Inspect(t) // The declaration has reported the error.
 		l.isPersonal = marking.Personal
 	case t.Kind() == reflect.Pointer:
@@ -85,6 +88,9 @@ func (b builder) addFields(l *Layout, structs []reflect.Type, behindPointer bool
 				name: cmp.Or(name, f.Name), layout: b.layoutOf(t), depth: len(structs),
 				isTagged: strings.Contains(options, "omit"), isPointer: behindPointer || isPointer, isWritten: !behindPointer && !omitsZero(f.Type, options),
 			}
+			if !behindPointer { // Any such member sets the embedded pointer.
+				added.zero = zeroOf(f.Type, added.layout)
+			}
 			if i := slices.IndexFunc(l.fields, func(other field) bool { return other.name == added.name }); i < 0 {
 				l.fields = append(l.fields, added)
 			} else if added.depth < l.fields[i].depth {
@@ -92,6 +98,32 @@ func (b builder) addFields(l *Layout, structs []reflect.Type, behindPointer bool
 			}
 		}
 	}
+}
+
+// zeroOf returns field.zero for a type with its layout.
+func zeroOf(t reflect.Type, l *Layout) string {
+	switch kind := t.Kind(); {
+	case t == reflect.TypeFor[time.Time]():
+		return `"0001-01-01T00:00:00Z"`
+	case kind == reflect.Pointer, l.isPersonal:
+		return "null"
+	case decodesItself(t), kind == reflect.Array: // The former may tell any value from a missing one, even null.
+		return ""
+	case kind == reflect.Slice, kind == reflect.Map, kind == reflect.Interface:
+		return "null"
+	case kind == reflect.Struct:
+		return "{}"
+	case kind == reflect.String:
+		return `""`
+	case kind == reflect.Bool:
+		return "false"
+	}
+	return "0"
+}
+
+func decodesItself(t reflect.Type) bool {
+	pointer := reflect.PointerTo(t)
+	return pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
 // omitsZero reports whether the options of a field leave out its zero value. No struct or array counts as empty.
