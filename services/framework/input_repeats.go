@@ -53,7 +53,7 @@ func (in *Input) fingerprint() *fingerprint {
 				return
 			}
 			if in.Topic == "" && in.Data != nil {
-				command = layoutOf(reflect.TypeOf(in.Data))
+				command = jsonmembers.Of(reflect.TypeOf(in.Data))
 			}
 		}
 		if in.ID != event.ExternalID(in.Topic, in.Partition, in.Offset) && !event.IsComparedByGateway(in.Source, in.Type) {
@@ -61,17 +61,6 @@ func (in *Input) fingerprint() *fingerprint {
 		}
 	})
 	return f
-}
-
-// layouts has the layout of each type that Service.Command has got, by its reflect.Type.
-var layouts sync.Map
-
-func layoutOf(t reflect.Type) *jsonmembers.Layout {
-	l, found := layouts.Load(t)
-	if !found {
-		l, _ = layouts.LoadOrStore(t, jsonmembers.Of(t))
-	}
-	return l.(*jsonmembers.Layout)
 }
 
 // digests returns the digest of an input's JSON. If the framework has encoded a command from a Go value, command is the
