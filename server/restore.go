@@ -63,6 +63,9 @@ type Restored struct {
 	// WithRevoked. In that case NewestPoint is zero if the backup is too damaged to tell.
 	Revocations []Revocation
 	NewestPoint time.Time
+	// KeptAccess describes the users, ACLs and delegation tokens that are restored although NewestPoint lacks them.
+	// Its cluster came from an earlier point, so the restore cannot tell whether they were revoked.
+	KeptAccess []string
 }
 
 // A Revocation is one change that takes access away, such as the deletion of a user.
@@ -156,8 +159,7 @@ type restorer struct {
 	node       *stoppedNode
 	log        *log.Log // of node, during withBroker
 
-	newest      *backup.Point // of the backup
-	newestRules *access.Rules // of newest; nil if there are no later revocations to look for
+	newest backup.LaterAccess // without rules if there are no later revocations to look for
 
 	target   tier.Target // without a Store if there is no tier
 	reserved bool        // The target is this restore's.

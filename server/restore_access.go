@@ -16,10 +16,10 @@ func (r *restorer) readNewestAccess() (err error) {
 	if r.config.BorrowSlices { // An offline reader checks no access.
 		return nil
 	}
-	r.newest, r.newestRules, err = r.from.NewestAccess()
+	r.newest, err = r.from.NewestAccess()
 	switch {
 	case err == nil:
-		r.NewestPoint = r.newest.Time
+		r.NewestPoint = r.newest.Point.Time
 	case !errors.Is(err, backup.ErrDamaged):
 		return err
 	case !r.config.WithRevoked:
@@ -28,13 +28,20 @@ func (r *restorer) readNewestAccess() (err error) {
 	return nil
 }
 
-// revokeLater takes away the access that the backup's newest point does not grant.
+// revokeLater takes away the access that was revoked after the point.
 func (r *restorer) revokeLater(restored *recovery.Restored) error {
-	if r.newestRules == nil {
+	if r.newest.Unrevoked == nil {
 		return nil
 	}
-	rows, revocations := restored.View().Access().Revocations(r.newestRules, r.newest.OpenWithoutACL)
-	if r.Revocations = revocations; r.config.WithRevoked || len(rows) == 0 {
+	rules := restored.View().Access()
+	rows, revocations := rules.Revocations(r.newest.Unrevoked, r.newest.Point.OpenWithoutACL)
+	left, err := rules.Apply(rows...)
+	if err != nil {
+		return err
+	}
+	// A cluster that has granted some access again and then revoked it looks like one that never had it.
+	r.Revocations, r.KeptAccess = revocations, left.MissingFrom(r.newest.Granted)
+	if r.config.WithRevoked || len(rows) == 0 {
 		return nil
 	}
 	return restored.AlterAccess(rows)

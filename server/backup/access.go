@@ -10,35 +10,43 @@ import (
 	"github.com/stela-db/stela/server/internal/security/access"
 )
 
-// NewestAccess returns the newest point of the reader's cluster, or of the last cluster that has replaced
-// it, with the users and ACLs that are left by then. The rules are nil if it is the reader's own point.
-func (r *Reader) NewestAccess() (*Point, *access.Rules, error) {
+// LaterAccess has the users and ACLs at the newest point of a reader's cluster, or of the last cluster that has replaced it.
+type LaterAccess struct {
+	Point *Point
+	// Granted is what that point has. Unrevoked also has what its cluster may lack only because it was restored
+	// from too early a point. Both are nil if it is the reader's own point.
+	Granted, Unrevoked *access.Rules
+}
+
+// NewestAccess returns the access that a restore compares its point with.
+func (r *Reader) NewestAccess() (LaterAccess, error) {
 	succession := r.succession()
 	if _, at := succession[len(succession)-1].newest(); !at.After(r.Time) {
-		return &r.Point, nil, nil
+		return LaterAccess{Point: &r.Point}, nil
 	}
 	return r.accessAfter(succession)
 }
 
 // accessAfter returns the access at the end of a succession. A cluster that has forked off before the reader's point
 // has never had what was granted in between, so only its changes since the fork count.
-func (r *Reader) accessAfter(succession []clusterChains) (*Point, *access.Rules, error) {
+func (r *Reader) accessAfter(succession []clusterChains) (LaterAccess, error) {
 	last := len(succession) - 1
 	chain, at := succession[last].newest()
 	newest, rules, err := r.readAccess(chain, at)
 	fork, forkedAt := r.findFork(chain)
 	if err != nil || last == 0 || fork == nil {
-		return newest, rules, err
+		return LaterAccess{newest, rules, rules}, err
 	}
 	_, base, err := r.readAccess(fork, forkedAt)
 	if err != nil {
-		return nil, nil, err
+		return LaterAccess{}, err
 	}
-	_, earlier, err := r.accessAfter(succession[:last])
-	if err == nil {
-		rules, err = earlier.Merge(base, rules)
+	earlier, err := r.accessAfter(succession[:last])
+	if err != nil {
+		return LaterAccess{}, err
 	}
-	return newest, rules, err
+	merged, err := earlier.Unrevoked.Merge(base, rules)
+	return LaterAccess{newest, rules, merged}, err
 }
 
 // succession returns the point's cluster and those that have replaced it, in order. One that has run beside its

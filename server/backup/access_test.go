@@ -208,3 +208,30 @@ func TestSuccessorRevokesOnlyWhatItHad(t *testing.T) {
 		old.restore(at).wantAccess("ALLOW User:eve events, bob:5000")
 	})
 }
+
+// The newest point does not show that its cluster has had eve for a while.
+func TestRestoreListsTheAccessThatTheSuccessorLacks(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		old, early := withUsers(t)
+		old.setUser("eve", 4096)
+		old.createACL(reading("events").Allow("User:eve").AllowHosts("*"))
+		time.Sleep(lossLimit)
+		at := time.Now()
+		old.StopAll()
+		time.Sleep(time.Second)
+		next := old.restore(early, old.backUp)
+		next.setUser("eve", 5000)
+		next.deleteUser("eve")
+		next.deleteUser("ann")
+		time.Sleep(lossLimit)
+		next.StopAll()
+
+		from, err := backup.Open(t.Context(), old.store, at)
+		old.check(err)
+		restored, err := server.Restore(t.Context(), from, server.RestoreConfig{Data: "data", Storage: vfs.NewMem()})
+		old.check(err)
+		if kept := restored.KeptAccess; len(kept) != 2 || !strings.HasPrefix(kept[0], "ACL ") || kept[1] != `user "eve"` {
+			t.Errorf("the restore lists %q as kept, want eve and her ACL", kept)
+		}
+	})
+}

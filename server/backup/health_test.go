@@ -212,9 +212,14 @@ func TestSecondRestoreReplacesTheFirst(t *testing.T) {
 		}
 		first.restore(time.Time{}).want("person", "secret kept")
 		first.restore(time.Time{}).createBackup()
-		from, err := backup.Open(t.Context(), first.store, at)
-		if first.check(err); len(from.OldChains()) != 3 {
-			t.Errorf("the old chains are %v, want the three continuous ones", from.OldChains())
+		chains, err := backup.List(t.Context(), first.store)
+		first.check(err)
+		// Neither a successor nor a sibling is old, because it may be in production.
+		for chain, want := range map[string][]string{chains[0].Name: {chains[0].Name}, chains[2].Name: {chains[0].Name, chains[2].Name}} {
+			from, err := backup.OpenChain(t.Context(), first.store, chain, time.Time{})
+			if first.check(err); !slices.Equal(from.OldChains(), want) {
+				t.Errorf("for a restore of %s, the old chains are %v, want %v", chain, from.OldChains(), want)
+			}
 		}
 	})
 }

@@ -80,12 +80,12 @@ func (r *Reader) RelatedClusters() []string {
 	return r.reachableClusters(clusterChains.cameFrom)
 }
 
-// OldChains returns the names of the continuous chains of the point's cluster and its relatives. A cluster that is
-// restored from the point never deletes them.
+// OldChains returns the names of the continuous chains of the point's cluster and its ancestors. A cluster that is
+// restored from the point never deletes them. Other relatives are left out, because they may be in production.
 func (r *Reader) OldChains() (names []string) {
-	family := r.family()
+	old := r.reachableClusters(func(other, known clusterChains) bool { return known.cameFrom(other) })
 	for _, c := range r.chains {
-		if c.Continuous && !c.Expired && slices.Contains(family, c.Cluster) {
+		if c.Continuous && !c.Expired && slices.Contains(old, c.Cluster) {
 			names = append(names, c.Name)
 		}
 	}

@@ -36,6 +36,7 @@ type restoreReport struct {
 
 	Revocations []server.Revocation `json:"revocations"` // after the point
 	WithRevoked bool                `json:"withRevoked"` // They were not repeated.
+	KeptAccess  []string            `json:"keptAccess"`  // although the newest point lacks it
 
 	OldChains []string `json:"oldChains"` // They do not expire in the new cluster.
 }
@@ -124,7 +125,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
 		ColdBytes: restored.ColdBytes, TakeOver: config.TakeOver != nil, Access: describeAccess(restored, config.WithRevoked),
 		Revocations: append([]server.Revocation{}, restored.Revocations...), WithRevoked: config.WithRevoked,
-		OldChains: append([]string{}, from.OldChains()...),
+		KeptAccess: append([]string{}, restored.KeptAccess...), OldChains: append([]string{}, from.OldChains()...),
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
@@ -143,6 +144,12 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 			revocation.Action = "not " + revocation.Action
 		}
 		t.Add(revocation.Action, revocation.What)
+	}
+	if len(r.KeptAccess) > 0 {
+		t.Add("check", "the newest cluster came from an earlier point and lacks the access below; if you have revoked any of it there, revoke it again before clients can connect")
+	}
+	for _, what := range r.KeptAccess {
+		t.Add("kept", what)
 	}
 	if r.TakeOver {
 		flags += " --raft " + cmp.Or(from.Addresses[r.Node], "ADDRESS_OF_AN_OLD_NODE")
@@ -170,7 +177,11 @@ func describeAccess(restored *server.Restored, withRevoked bool) string {
 	if withRevoked {
 		return "as at the point; before clients can connect, repeat the later revocations that were no mistake"
 	}
-	text := "only what the newest point grants; repeat the revocations that came after " + backup.FormatTime(restored.NewestPoint)
+	text := "only what the newest point grants"
+	if len(restored.KeptAccess) > 0 {
+		text += `, and the lines marked "kept"`
+	}
+	text += "; repeat the revocations that came after " + backup.FormatTime(restored.NewestPoint)
 	if len(restored.Revocations) > 0 {
 		text += "; --with-revoked leaves out the changes below"
 	}

@@ -27,6 +27,17 @@ func (r *Rules) Revocations(later *Rules, openWithoutACL bool) ([]Row, []Revocat
 	return v.rows, v.described
 }
 
+// MissingFrom describes the users, allowing ACLs and delegation tokens of these rules that others lack.
+func (r *Rules) MissingFrom(other *Rules) (missing []string) {
+	_, revocations := r.Revocations(other, false)
+	for _, revocation := range revocations {
+		if revocation.Action == "removed" {
+			missing = append(missing, revocation.What)
+		}
+	}
+	return missing
+}
+
 // Merge returns these rules with the changes that have led from base to other. Where both have changed the
 // same user, ACL or token, other wins.
 func (r *Rules) Merge(base, other *Rules) (*Rules, error) {
