@@ -130,7 +130,8 @@ func (e Erasure) Err() error {
 	for _, topic := range e.RemainsIn {
 		places = append(places, "topic "+cmp.Or(topic, "(which you may not describe)"))
 	}
-	return fmt.Errorf("the erasure is done in this topic, but after a topic restore %w in %s; erase it there too, or delete the copy and repeat the erasure",
+	return fmt.Errorf("the erasure is done in this topic, but after a topic restore %w in %s; "+
+		"erase it there too (an ordinary topic must first be converted to an event store), or delete that topic and repeat the erasure",
 		ErrDataRemains, strings.Join(places, " and "))
 }
 

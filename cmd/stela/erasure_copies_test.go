@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"path/filepath"
@@ -82,24 +81,78 @@ func TestRestoreOfACopyRepeatsTheErasuresOfItsOriginal(t *testing.T) {
 	s.wantOnly("last", "kept", "own")
 }
 
-func TestErasureInACopyCoversTheLettersAboutItsOriginal(t *testing.T) {
-	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
-	s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
-	s.expect(0, "ada:first\n", "produce -k : people")
-	s.expect(0, "", "backup create "+location)
-	s.expect(0, "bob:second\n", "produce -k : people")
-	s.expect(0, "", "queue create mailer -t people")
-	s.expect(0, "", "queue receive mailer -n 1 --reject --error secret")
-	s.expect(0, "", "queue receive mailer -n 1 --reject --error harmless")
-	testcluster.Eventually(t, "the letters are stored", func(context.Context) error {
-		if output, _ := s.run("", "topic export dlq.mailer"); !strings.Contains(output, "secret") || !strings.Contains(output, "harmless") {
-			return errors.New(output)
-		}
-		return nil
-	})
+func TestErasureDoesNotNameATopicForItsOwnEvents(t *testing.T) {
+	s, _ := withRestoredCopy(t)
+	for _, topic := range []string{"people", "people-restored"} {
+		s.expect(0, "ada:own\ncy:own\ndee:own\n", "produce -k : "+topic)
+	}
+	s.expect(0, "", "stream erase people cy --before end")
+	s.expect(0, "", "stream erase people-restored dee --before end")
+	s.expect(1, "", "stream erase people ada --before end", "remains in topic people-restored;")
+	s.expect(0, "", "stream erase people-restored ada --before 1")
+	s.expect(0, "", "stream erase people ada --wait-only")
+}
+
+func TestErasureLinksTopicsByTheirIDs(t *testing.T) {
+	s, location := withRestoredCopy(t)
 	s.expect(0, "", "topic delete people")
+	s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
+	s.expect(0, "ada:unrelated\n", "produce -k : people")
+	s.expect(0, "", "stream erase people ada --before end")
+
+	s.expect(0, "", "topic delete people")
+	s.expect(0, "", "topic restore people --as people --from "+location)
+	s.expect(1, "", "stream erase people bob --before end", "remains in topic people-restored;")
+}
+
+func TestErasureNamesOrdinaryRelatives(t *testing.T) {
+	for _, topics := range [][2]string{{"people", "people-restored"}, {"people-restored", "people"}} {
+		converted, ordinary := topics[0], topics[1]
+		t.Run(ordinary, func(t *testing.T) {
+			s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
+			s.expect(0, "", "topic create people -p 1")
+			s.expect(0, "ada:secret\n", "produce -k : people")
+			s.expect(0, "", "backup create "+location)
+			s.expect(0, "", "topic restore people --from "+location)
+			s.expect(0, "", "topic alter "+converted+" -c eventstore.enable=true")
+			s.expect(1, "", "stream erase "+converted+" ada --before end", "remains in topic "+ordinary+";", "converted", "delete")
+			s.expect(0, "", "topic alter "+ordinary+" -c eventstore.enable=true")
+			s.expect(1, "", "stream erase "+converted+" ada --wait-only", "remains in topic "+ordinary+";")
+			s.expect(0, "", "stream erase "+ordinary+" ada --before end")
+		})
+	}
+}
+
+func TestOnlyARestoredEventStoreNeedsDescribeOnItsOriginal(t *testing.T) {
+	s, location := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) { c.Auth = server.AuthOptional })), t.TempDir()
+	password := s.write("password", "secret")
+	s.expect(0, "", "user set ops --new-password "+password)
+	s.expect(0, "", "topic create clicks -p 1")
+	s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
+	for _, topic := range []string{"clicks", "people"} {
+		s.expect(0, "ada:kept\n", "produce -k : "+topic)
+		s.expect(0, "", "backup create "+location)
+		s.expect(0, "", "topic restore "+topic+" --as copy-"+topic+" --from "+location)
+	}
+	s.expect(0, "", "backup create "+location)
+	s.expect(0, "", "acl allow ops all --topic copy-*")
+	flags := " --from " + location + " --user ops --password-file " + password
+	s.expect(0, "", "topic restore copy-clicks"+flags, "erased in topic clicks may return")
+	s.expect(1, "", "topic restore copy-people"+flags, "erased", "needs Describe on that topic")
+	s.expect(0, "", "acl allow ops describe --topic people")
+	s.expect(0, "", "topic restore copy-people"+flags)
+}
+
+func TestErasureInACopyLeavesTheLettersOfAnotherTopic(t *testing.T) {
+	s, location := withRestoredCopy(t)
+	s.expect(0, "", "topic delete people people-restored")
+	s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
+	s.expect(0, "cy:first\ncy:second\n", "produce -k : people") // The second has the offset of ada's event.
+	s.expect(0, "", "queue create mailer -t people")
+	s.expect(0, "", "queue receive mailer -n 1")
+	s.expect(0, "", "queue receive mailer -n 1 --reject --error harmless")
+	s.await("topic export dlq.mailer", "harmless")
 	s.expect(0, "", "topic restore people --from "+location)
-	s.expect(0, "ada:third\n", "produce -k : people-restored") // It gets the offset that bob's event had.
 	s.expect(0, "", "stream erase people-restored ada --before end")
 	s.wantOnly("dlq.mailer", "harmless")
 }

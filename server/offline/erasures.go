@@ -62,6 +62,7 @@ func (r *Reader) RepeatErasures(ctx context.Context, name string, ask func(Store
 func (r *Reader) askAbout(original imports.Original, isEventStore bool, ask func(Stored) (*imports.Erasures, error)) (*imports.Erasures, error) {
 	stored := Stored{Original: original, EventStore: isEventStore, Partitions: map[int32]record.Partition{}}
 	if topic := r.broker.View().TopicByName(original.Name); topic != nil && topic.ID == original.ID {
+		stored.EventStore = isEventStore || topic.Options.EventStore // The original may have been converted since the copy.
 		_, ends, err := r.Bounds(original.Name)
 		if err != nil {
 			return nil, err

@@ -34,12 +34,12 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 				return nil, err
 			}
 			// Only an event store has erasures, but an ordinary topic may have been converted before its deletion.
-			isDeleted, isNeeded := live.ID != stored.ID && id == backedUp, stored.EventStore || live.EventStore
-			found := &imports.Erasures{}
-			if !isNeeded && (!isDeleted || c.BrokersNamed && !c.HTTPNamed) {
-				return found, nil
-			}
-			if err == nil {
+			isDeleted, isNeeded := live.ID != stored.ID && id == backedUp, stored.EventStore || err == nil && live.EventStore
+			found, needs := &imports.Erasures{}, "the HTTP API (--http) of an upgraded node"
+			switch {
+			case err != nil:
+				needs = "Describe on that topic, which is the original of this copy"
+			case isNeeded || isDeleted && (!c.BrokersNamed || c.HTTPNamed):
 				err = c.askErasures(ctx, cluster, stored, isDeleted, found)
 			}
 			switch {
@@ -48,7 +48,7 @@ func (c *topicRestore) repeatErasures(ctx context.Context, from *offline.Reader,
 				cluster.Note("events that the cluster has erased in topic %s may return: %v", stored.Name, err)
 			default:
 				return nil, command.WithHint(fmt.Errorf("ask which events of topic %s are erased: %w", stored.Name, err),
-					"nothing was restored; this needs the HTTP API (--http) of an upgraded node, and --with-erased goes on without it")
+					"nothing was restored; this needs %s, and --with-erased goes on without it", needs)
 			}
 			return found, nil
 		})

@@ -43,11 +43,19 @@ func (o *TopicOptions) close(source string) {
 
 // HasCopied reports whether an offset is one that a link, an import or a restore has kept from its source.
 func (t *Topic) HasCopied(partition int32, offset record.Offset) bool {
-	var origin struct{ Ends []record.Offset }
-	if json.Unmarshal([]byte(t.Configs[KeyCopyOrigin]), &origin) != nil || int(partition) >= len(origin.Ends) {
-		return t.Options.Closed
+	if ends := t.copiedEnds(); int(partition) < len(ends) {
+		return offset < ends[partition]
 	}
-	return offset < origin.Ends[partition]
+	return t.Options.Closed
+}
+
+// copiedEnds returns the ends of the partitions when the copy was opened, or nil if its origin lacks them.
+func (t *Topic) copiedEnds() []record.Offset {
+	var origin struct{ Ends []record.Offset }
+	if json.Unmarshal([]byte(t.Configs[KeyCopyOrigin]), &origin) != nil {
+		return nil
+	}
+	return origin.Ends
 }
 
 // WhyClosed tells a client why a closed topic rejects its request, and what to do.

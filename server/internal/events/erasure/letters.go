@@ -114,7 +114,7 @@ func (l *leader) awaitLetters(ctx context.Context, found *foundLetters) (waitsFo
 // A letterSearch finds the letters about the erasures in one partition.
 type letterSearch struct {
 	*leader
-	topic    *meta.Topic
+	topic    string
 	number   int32
 	erasures []*layout.Erasure
 	found    map[*layout.Erasure]*foundLetters
@@ -137,7 +137,7 @@ func (l *leader) findLetters(ctx context.Context, byPartition map[record.Partiti
 			found[e] = &foundLetters{e.Redacted, map[record.Partition][]layout.ErasedRecord{}}
 		}
 		if topic, number := view.Partition(id); topic != nil {
-			searches = append(searches, &letterSearch{leader: l, topic: topic, number: number, erasures: erasures, found: found})
+			searches = append(searches, &letterSearch{leader: l, topic: topic.Name, number: number, erasures: erasures, found: found})
 		}
 	}
 	for topic := range view.Topics() {
@@ -174,13 +174,9 @@ func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record
 		return err
 	}
 	for _, s := range searches {
-		// A restored copy has kept the offsets of its original, whose name the earlier letters have.
-		original, _ := s.topic.RestoredFrom()
-		for _, name := range slices.Compact([]string{s.topic.Name, cmp.Or(original, s.topic.Name)}) {
-			offsets := known.ranges[name]
-			if err := s.scan(ctx, view, p, id, name, max(start, offsets.from), offsets.to); err != nil {
-				return err
-			}
+		offsets := known.ranges[s.topic]
+		if err := s.scan(ctx, view, p, id, max(start, offsets.from), offsets.to); err != nil {
+			return err
 		}
 		for _, e := range s.erasures {
 			// Letters that retention has removed cannot be searched, but their bytes may remain. Erasing the
@@ -212,15 +208,12 @@ func (s *letterSearch) add(e *layout.Erasure, letter layout.ErasedRecord) {
 	left[letter.Partition] = append(left[letter.Partition], letter)
 }
 
-func (s *letterSearch) scan(ctx context.Context, view *meta.View, p Partition, id record.Partition, about string, from, to record.Offset) (failure error) {
+func (s *letterSearch) scan(ctx context.Context, view *meta.View, p Partition, id record.Partition, from, to record.Offset) (failure error) {
 	source := s.erasures[0].Partition
 	err := p.Scan(ctx, from, to, func(event *subscription.Event) bool {
 		letter := record.Record{Key: event.Key, Value: event.Value, Headers: event.Headers}
 		subject, ok := delivery.SubjectOf(&letter)
-		if !ok || subject.Topic != about || subject.Partition != s.number || id == source && subject.Offset >= event.Offset {
-			return true
-		}
-		if about != s.topic.Name && !s.topic.HasCopied(s.number, subject.Offset) {
+		if !ok || subject.Topic != s.topic || subject.Partition != s.number || id == source && subject.Offset >= event.Offset {
 			return true
 		}
 		var e *layout.Erasure

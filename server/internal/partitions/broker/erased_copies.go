@@ -14,29 +14,29 @@ import (
 // An erasure changes only its own topic, so its status names the restored copies, or the original, that still
 // have the data.
 
-// StreamRemainsIn returns the relatives of a topic that have unerased events of a stream below a version.
+// StreamRemainsIn returns the relatives of a topic that share events of a stream below a version with it, and have
+// not erased them.
 func (b *Broker) StreamRemainsIn(ctx context.Context, topic *meta.Topic, key []byte, before int64) ([]string, error) {
-	return b.relativesWith(topic, func(other *meta.Topic) (bool, error) {
-		if !other.Options.EventStore { // No index says which keys a copy from before a conversion has.
-			original, _ := other.RestoredFrom()
-			return original != "", nil
+	return b.relativesWith(topic, func(other meta.Relative) (bool, error) {
+		if !other.Topic.Options.EventStore { // No index says which keys an ordinary topic has.
+			return true, nil
 		}
-		p, err := b.PartitionOf(other, streams.PartitionFor(key, len(other.Partitions)))
+		p, err := b.PartitionOf(other.Topic, streams.PartitionFor(key, len(other.Topic.Partitions)))
 		if err != nil {
 			return false, err
 		}
-		return p.hasUnerased(ctx, key, before)
+		return p.hasUnerased(ctx, other, key, before)
 	})
 }
 
 // RecordRemainsIn returns the relatives of the partition's topic that have a record without a key unerased.
 func (p *Partition) RecordRemainsIn(ctx context.Context, offset record.Offset) ([]string, error) {
 	b := p.state.shard.broker
-	return b.relativesWith(p.topic, func(other *meta.Topic) (bool, error) {
-		if int(p.number) >= len(other.Partitions) {
+	return b.relativesWith(p.topic, func(other meta.Relative) (bool, error) {
+		if int(p.number) >= len(other.Topic.Partitions) || !other.Shares(p.number, offset) {
 			return false, nil
 		}
-		there, err := b.PartitionOf(other, p.number)
+		there, err := b.PartitionOf(other.Topic, p.number)
 		if err != nil {
 			return false, err
 		}
@@ -52,31 +52,42 @@ func (p *Partition) RecordRemainsIn(ctx context.Context, offset record.Offset) (
 	})
 }
 
-func (b *Broker) relativesWith(topic *meta.Topic, has func(*meta.Topic) (bool, error)) (names []string, _ error) {
+func (b *Broker) relativesWith(topic *meta.Topic, has func(meta.Relative) (bool, error)) (names []string, _ error) {
 	for _, other := range b.View().Relatives(topic) {
 		if found, err := has(other); err != nil {
 			return nil, err
 		} else if found {
-			names = append(names, other.Name)
+			names = append(names, other.Topic.Name)
 		}
 	}
 	return names, nil
 }
 
-func (p *Partition) hasUnerased(ctx context.Context, key []byte, before int64) (bool, error) {
+// hasUnerased reports whether the first event of a stream that is not erased is a shared one below a version.
+func (p *Partition) hasUnerased(ctx context.Context, relative meta.Relative, key []byte, before int64) (bool, error) {
 	if _, _, err := p.CatchUp(ctx); err != nil {
 		return false, err
 	}
+	if isConverting := p.state.checkIndexed(p.topic) != nil; isConverting { // The index may still lack the key.
+		return true, nil
+	}
 	topic := appliedTopic{p.state.shard.broker, p.topic}
-	newest, err := topic.Versions(p.number, key, -1, 1, true)
-	if err != nil || len(newest) == 0 {
+	_, erased, err := topic.StreamStart(p.number, key)
+	if err != nil || erased >= before {
 		return false, err
 	}
-	_, erased, err := topic.StreamStart(p.number, key)
-	if err != nil || erased >= before || erased != newest[0].Version {
-		return erased < min(before, newest[0].Version), err
+	next, err := topic.Versions(p.number, key, erased, 2, false)
+	switch {
+	case err != nil || len(next) == 0:
+		return false, err
+	case next[0].Version > erased: // The index does not say where the truncated events are.
+		return true, nil
+	case !relative.Shares(p.number, next[0].Offset):
+		return false, nil
+	case len(next) > 1 && next[1].Version < before && relative.Shares(p.number, next[1].Offset):
+		return true, nil
 	}
-	last, err := p.lineAt(ctx, newest[0].Offset) // The only event that is left may be the marker of an erasure.
+	last, err := p.lineAt(ctx, next[0].Offset) // The only event that is left may be the marker of an erasure.
 	if last == nil {
 		return false, err
 	}
