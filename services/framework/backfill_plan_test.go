@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
-	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
 func TestPlanOfABackfill(t *testing.T) {
@@ -107,7 +106,7 @@ func TestRestartOfAnOldInstanceEndsNoBackfill(t *testing.T) {
 func TestRestartOfASessionEndsNoBackfill(t *testing.T) {
 	for _, isRestart := range []bool{false, true} {
 		with, without := bonusRelease(&gym{}, "").components(nil)[0].Definition(), (&gym{}).release(gymRelease{}).components(nil)[0].Definition()
-		release := &admission{Component: deploy.Component{Release: without.declared}, recorded: make(chan struct{})}
+		release := &admission{Release: without.declared, recorded: make(chan struct{})}
 		if isRestart {
 			close(release.recorded)
 		}

@@ -197,7 +197,7 @@ func (refund) EventType() string { return "refund" }
 
 func TestCommandWithoutJSONOutlastsNewFields(t *testing.T) {
 	digest := func(data event.Event) string {
-		in := Input{StoredEvent: event.StoredEvent{ID: "k", Type: data.EventType(), Data: data}}
+		in := Input{ID: "k", Type: data.EventType(), Data: data}
 		return in.fingerprint().digest
 	}
 	if first := digest(refund{7}); !shareDigest(first, digest(extendedRefund{refund: refund{7}})) || shareDigest(first, digest(refund{8})) {

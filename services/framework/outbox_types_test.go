@@ -94,7 +94,7 @@ func TestRollbackGetsARemedyWithoutCode(t *testing.T) {
 		if plan := g.plan(g.release(reminding(struct{ Other string }{}))); !strings.Contains(plan, "status 1") || strings.Contains(plan, "timers cancel") {
 			g.t.Errorf("the plan of a new release is %s", plan)
 		}
-		request := PendingRequest{Filter: PendingFilter{Name: "remind"}, Reason: "rollback"}
+		request := PendingRequest{Name: "remind", Reason: "rollback"}
 		_, err := g.instances[0].Load().ops.Component("gym").ChangePending(t.Context(), "cancel", request, func([]PendingItem) error { return nil })
 		g.must(err)
 		g.must(g.deploy(0, second, true))

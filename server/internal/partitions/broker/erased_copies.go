@@ -68,8 +68,8 @@ func (p *Partition) hasUnerased(ctx context.Context, relative meta.Relative, key
 	if _, _, err := p.CatchUp(ctx); err != nil {
 		return false, err
 	}
-	if isConverting := p.state.checkIndexed(p.topic) != nil; isConverting { // The index may still lack the key.
-		return true, nil
+	if p.state.checkIndexed(p.topic) != nil {
+		return true, nil //nolint:nilerr // During a conversion, the index may still lack the key.
 	}
 	topic := appliedTopic{p.state.shard.broker, p.topic}
 	_, erased, err := topic.StreamStart(p.number, key)

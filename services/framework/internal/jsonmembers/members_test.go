@@ -63,7 +63,7 @@ func TestWritten(t *testing.T) {
 		*Extra
 		Lines []line    `json:",omitempty"`
 		Gift  *line     `json:"gift"`
-		At    time.Time `json:",omitempty"`
+		At    time.Time `json:",omitempty"` //nolint:modernize // Users write this tag, although it has no effect.
 		Until time.Time `json:",omitzero"`
 		Left  *line     `json:",omitempty"`
 	}

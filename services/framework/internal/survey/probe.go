@@ -15,7 +15,6 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/progress"
-	"github.com/stela-db/stela/services/state"
 )
 
 // OriginAttribute names the origin of an event's cause. Only the events of a service's decisions have it.
@@ -170,7 +169,7 @@ func (e *eventProbes) visit(r *client.Record) {
 // match counts a record for the probes that apply to it. It returns its type, or a text that is none if it does not count.
 func (e *eventProbes) match(r *client.Record, applies func(*deploy.Probe) bool) (eventType string) {
 	decoded, isEvent := e.decode(*r)
-	drop := checkpoints.Drop{RecordPosition: state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}, TopicID: e.topicID}
+	drop := checkpoints.Drop{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, TopicID: e.topicID}
 	_, isInput := e.waiting[decoded.Type]
 	if !isEvent || e.checkpoints.HasDrop(drop) || isInput && e.checkpoints.HasDrop(drop.OfInput(r.Time)) {
 		return "\x00"
