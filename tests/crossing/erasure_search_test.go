@@ -118,7 +118,7 @@ func (s *story) read(isChosen func(topic string) bool) responses {
 			// Not every topic has streams and a queue. The error includes the body of a rejection.
 			testcluster.Eventually(s.t, path, func(ctx context.Context) error {
 				body, err := testcluster.Get(ctx, s.cluster.Security, s.cluster.HTTP(node)+path)
-				if got[fmt.Sprintf("GET %s on node %d", path, node)] = string(body); len(body) > 0 && !mentions(err, "503") {
+				if got[fmt.Sprintf("GET %s on node %d", path, node)] = string(body); len(body) > 0 && !mentions(err, "503 Service Unavailable") {
 					return nil
 				}
 				return err
