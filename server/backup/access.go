@@ -52,7 +52,7 @@ func (r *Reader) accessAfter(succession []clusterChains) (LaterAccess, error) {
 // succession returns the point's cluster and those that have replaced it, in order. One that has run beside its
 // predecessor was a drill or a clone, whose passwords and revocations do not concern the original.
 func (r *Reader) succession() []clusterChains {
-	clusters, family := r.clusters(), r.family()
+	clusters, family := byCluster(r.chains), r.family()
 	began := func(id string) time.Time {
 		first, _ := clusters[id].period()
 		return first
@@ -70,7 +70,7 @@ func (r *Reader) succession() []clusterChains {
 // findFork returns the last point that the histories of the reader's point and of a chain share. The result is
 // nil if that is the reader's point itself, or if the location does not have it.
 func (r *Reader) findFork(other *Chain) (*Chain, time.Time) {
-	own, shared := r.clusters()[r.Cluster][0], 0
+	own, shared := byCluster(r.chains)[r.Cluster][0], 0
 	for shared < min(len(own.lineage), len(other.lineage)) && own.lineage[shared] == other.lineage[shared] {
 		shared++
 	}

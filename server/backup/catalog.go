@@ -41,10 +41,10 @@ type Chain struct {
 	Expired    bool // It has no points any more, and at most the erasures that older backups need.
 	Damaged    bool // A node has found an object missing or damaged.
 
-	first, updated   time.Time // as in head
-	lineage, origins []int64
-	former           []string
-	erasureObjects   int
+	first, updated    time.Time // as in head
+	lineage, origins  []int64
+	former, ancestors []string
+	erasureObjects    int
 }
 
 func (c *Chain) dir() string { return strings.TrimPrefix(c.Name+"/", "/") }
@@ -85,7 +85,7 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 		return c, err
 	}
 	c.Cluster, c.former, c.Continuous, c.Bytes = h.Cluster, h.Former, h.Continuous, h.Newest.Bytes+h.Newest.SliceBytes
-	c.lineage, c.origins, c.erasureObjects, c.Damaged = h.Lineage, h.Origins, h.Newest.ErasureObjects, h.Damage != ""
+	c.lineage, c.origins, c.ancestors, c.erasureObjects, c.Damaged = h.Lineage, h.Origins, h.Ancestors, h.Newest.ErasureObjects, h.Damage != ""
 	// If the newest point is missing, a restore has to say so rather than take an older one.
 	if newest := h.Newest.Time; !newest.IsZero() && !slices.ContainsFunc(c.Points, func(t time.Time) bool { return !t.Before(newest) }) {
 		c.Points = append(c.Points, newest)

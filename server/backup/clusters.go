@@ -1,23 +1,50 @@
 package backup
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/internal/blob"
 )
 
 // A clusterChains is the chains of one cluster, the oldest first. It is not empty.
 type clusterChains []Chain
+
+// byCluster groups chains by the IDs of their clusters.
+func byCluster(chains []Chain) map[string]clusterChains {
+	clusters := map[string]clusterChains{}
+	for _, c := range chains {
+		clusters[c.Cluster] = append(clusters[c.Cluster], c)
+	}
+	return clusters
+}
+
+// findAncestors returns the clusters in a store from which restores and recoveries have led to the cluster of a head.
+// A cluster's first chain records them, because the restored points that identify them are deleted with their chains.
+func findAncestors(ctx context.Context, store blob.Store, h head) ([]string, error) {
+	if len(h.Lineage) == 0 && len(h.Former) == 0 {
+		return nil, nil
+	}
+	chains, err := List(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	// A restore without a recorded point could be of any cluster that had begun by then.
+	known := min(len(h.Lineage), len(h.Origins))
+	own, clusters := clusterChains{{lineage: h.Lineage[:known], origins: h.Origins, former: h.Former}}, byCluster(chains)
+	maps.DeleteFunc(clusters, func(_ string, other clusterChains) bool { return !own.cameFrom(other) })
+	return slices.Sorted(maps.Keys(clusters)), nil
+}
 
 // checkUnambiguous fails if the operator may mean another cluster than the chosen one, of those that had
 // used the store by a time. That is not so if one came from the other and took over from it, or if the
 // chosen one has replaced an earlier restore of their common ancestor.
 func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error {
 	const around = 5 * time.Minute
-	clusters := map[string]clusterChains{}
-	for _, c := range chains {
-		clusters[c.Cluster] = append(clusters[c.Cluster], c)
-	}
+	clusters := byCluster(chains)
 	own := clusters[chosen.Cluster]
 	first, _ := own.period()
 	for _, c := range slices.Backward(chains) {
@@ -44,7 +71,12 @@ func shareAncestor(clusters map[string]clusterChains, a, b clusterChains) bool {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(a, func(c Chain) bool { return slices.ContainsFunc(c.ancestors, b.hasRecorded) })
+}
+
+// hasRecorded reports whether a cluster is a recorded ancestor of this one. Its chains may have expired.
+func (chains clusterChains) hasRecorded(ancestor string) bool {
+	return slices.ContainsFunc(chains, func(c Chain) bool { return slices.Contains(c.ancestors, ancestor) })
 }
 
 // newest returns the last point.
@@ -75,8 +107,8 @@ func (chains clusterChains) period() (first, last time.Time) {
 
 // cameFrom reports whether a recovery of another cluster, or a restore of one of its points, led to this one.
 func (chains clusterChains) cameFrom(ancestor clusterChains) bool {
-	c := chains[len(chains)-1]
-	return slices.Contains(c.former, ancestor[0].Cluster) || slices.ContainsFunc(ancestor, func(a Chain) bool {
+	c, id := chains[len(chains)-1], ancestor[0].Cluster
+	return chains.hasRecorded(id) || slices.Contains(c.former, id) || slices.ContainsFunc(ancestor, func(a Chain) bool {
 		step := len(a.lineage)
 		return step < len(c.lineage) && slices.Equal(c.lineage[:step], a.lineage) && slices.ContainsFunc(a.Points, func(t time.Time) bool {
 			if step >= len(c.origins) { // An earlier release has recorded only when the restore ran.

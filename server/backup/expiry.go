@@ -37,9 +37,9 @@ func readHeads(ctx context.Context, store blob.Store) (map[string]head, error) {
 }
 
 // isExpired reports whether a cluster's continuous backup can restore every time since a limit without
-// one of its chains.
+// a chain of its own, or of a cluster that it has replaced.
 func isExpired(h head, all map[string]head, cluster string, limit time.Time) bool {
-	if h.Cluster != cluster || !h.Continuous || h.Updated.After(limit) {
+	if !h.Continuous || h.Updated.After(limit) || h.Cluster != cluster && !hasReplaced(all, cluster, h.Cluster, limit) {
 		return false
 	}
 	if h.Newest == nil {
@@ -52,6 +52,18 @@ func isExpired(h head, all map[string]head, cluster string, limit time.Time) boo
 		}
 	}
 	return false
+}
+
+// hasReplaced reports whether a cluster came from another one that has uploaded nothing since a limit. After a drill,
+// the other one goes on, and deletes its chains itself.
+func hasReplaced(all map[string]head, cluster, other string, limit time.Time) (replaced bool) {
+	for _, h := range all {
+		if h.Cluster == other && h.Updated.After(limit) {
+			return false
+		}
+		replaced = replaced || h.Cluster == cluster && slices.Contains(h.Ancestors, other)
+	}
+	return replaced
 }
 
 // expire deletes the chains that no time since a limit needs, except those in use.

@@ -18,8 +18,12 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 		return nil, err
 	}
 	maps.DeleteFunc(heads, func(_ string, h head) bool { return h.Cluster != source.cluster() || !h.Continuous })
+	fresh := newChain(source, a.store, true)
 	if len(heads) == 0 {
-		return newChain(source, a.store, true), nil
+		if fresh.head.Ancestors, err = findAncestors(ctx, a.store, fresh.head); err != nil {
+			return nil, err
+		}
+		return fresh, nil
 	}
 	dir := slices.Max(slices.Collect(maps.Keys(heads)))
 	c := &chain{source: source, store: a.store, dir: dir, head: heads[dir], slices: sliceProgress{inherited: true}}
@@ -33,7 +37,8 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 	case resumes:
 		return c, nil
 	}
-	return newChain(source, a.store, true), nil
+	fresh.head.Ancestors = c.head.Ancestors
+	return fresh, nil
 }
 
 // findProgress lets an unfinished chain continue at the first gap in each shard's entries, with new

@@ -80,8 +80,8 @@ func (r *Reader) RelatedClusters() []string {
 	return r.reachableClusters(clusterChains.cameFrom)
 }
 
-// OldChains returns the names of the continuous chains of the point's cluster and its ancestors. A cluster that is
-// restored from the point never deletes them. Other relatives are left out, because they may be in production.
+// OldChains returns the names of the continuous chains of the point's cluster and its ancestors. A cluster that is restored
+// from the point deletes them only if it backs up to this location. Other relatives are left out, because they may be in production.
 func (r *Reader) OldChains() (names []string) {
 	old := r.reachableClusters(func(other, known clusterChains) bool { return known.cameFrom(other) })
 	for _, c := range r.chains {
@@ -97,18 +97,9 @@ func (r *Reader) family() []string {
 	return r.reachableClusters(func(a, b clusterChains) bool { return a.cameFrom(b) || b.cameFrom(a) })
 }
 
-// clusters returns the chains by the IDs of their clusters.
-func (r *Reader) clusters() map[string]clusterChains {
-	clusters := map[string]clusterChains{}
-	for _, c := range r.chains {
-		clusters[c.Cluster] = append(clusters[c.Cluster], c)
-	}
-	return clusters
-}
-
 // reachableClusters returns the ID of the point's cluster, and of each that is linked to one in the result.
 func (r *Reader) reachableClusters(isLinked func(other, known clusterChains) bool) []string {
-	clusters, related := r.clusters(), []string{r.Cluster}
+	clusters, related := byCluster(r.chains), []string{r.Cluster}
 	for i := 0; i < len(related); i++ {
 		for id, chains := range clusters {
 			if known := clusters[related[i]]; len(known) > 0 && !slices.Contains(related, id) && isLinked(chains, known) {

@@ -38,7 +38,7 @@ type restoreReport struct {
 	WithRevoked bool                `json:"withRevoked"` // They were not repeated.
 	KeptAccess  []string            `json:"keptAccess"`  // although the newest point lacks it
 
-	OldChains []string `json:"oldChains"` // They do not expire in the new cluster.
+	OldChains []string `json:"oldChains"` // They expire only if the new cluster backs up to their location.
 }
 
 // NewRestore returns the command 'stela restore'.
@@ -164,10 +164,10 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
-		t.Add("old backup", "the new cluster never deletes it, so it keeps erased data; unless this is a drill, delete it once the new cluster's backup goes back far enough")
+		t.Add("old backup", "it expires with the new cluster's --backup-retention if that cluster backs up to the same location; otherwise it keeps erased data until you delete it")
 	}
 	for _, chain := range r.OldChains {
-		t.Add("later", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
+		t.Add("to delete it", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
 	}
 	return g.Print(r, t)
 }
