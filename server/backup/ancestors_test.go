@@ -72,13 +72,19 @@ func TestChainsOfTheReplacedClusterExpire(t *testing.T) {
 		writeFor(3, c)
 		c.wantChains(false, old...)
 		c.wantChains(true, single)
-		c.wantErased(time.Time{}, "secret") // The single backup does not make the restore ambiguous.
+
+		// The single backup makes neither this restore ambiguous, nor one of the next cluster.
+		c.StopAll()
+		time.Sleep(time.Second)
+		c = c.restore(time.Time{}, c.backUp)
+		time.Sleep(lossLimit)
+		c.wantErased(time.Time{}, "secret")
 	})
 }
 
 func TestDrillDeletesNoChainsOfOtherClusters(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		production, at := withSecret(t)
+		production, at := withSecret(t, func(config *server.Config) { config.Backup.Retention = 20 * time.Minute })
 		sibling := production.restore(at, production.backUp)
 		time.Sleep(lossLimit)
 		sibling.StopAll()
@@ -86,10 +92,10 @@ func TestDrillDeletesNoChainsOfOtherClusters(t *testing.T) {
 		others := production.chains()
 		drill := production.restore(at, production.backUp, shortRetention)
 		drill.resumeRetention()
-		writeFor(12, production, drill)
+		writeFor(12, drill) // Production is idle, and so uploads nothing.
 		drill.wantChains(true, others...)
 
-		// The drill's first chain has expired by now, but its later ones still name its ancestor.
+		// Production's own retention ends. The drill's first chain has expired by then, but its later ones name its ancestor.
 		production.StopAll()
 		writeFor(12, drill)
 		drill.wantChains(false, others[0])

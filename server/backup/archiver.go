@@ -162,7 +162,7 @@ func (a *Archiver) round(ctx context.Context) error {
 		s.unfinished = a.current.head.Newest == nil || a.renewal != nil
 		s.chainProblem = cmp.Or(a.current.problem(), s.chainProblem) // Only a new point ends a problem.
 	})
-	a.current.extraUploads = int(a.config.CatchUpBytes / objectBytes)
+	a.current.extraUploads, a.current.head.Retention = int(a.config.CatchUpBytes/objectBytes), a.config.Retention
 	covered, err := a.current.advance(ctx)
 	if errors.Is(err, ErrDamaged) {
 		a.current = nil
@@ -302,9 +302,9 @@ func (a *Archiver) expireOld(ctx context.Context) {
 		return
 	}
 	a.nextExpiry = time.Now().Add(a.config.Retention / expiriesPerRetention)
-	limit, inUse, renewing := a.config.Source.Now().Add(-a.config.Retention), a.current.dir, a.renewal != nil
+	now, inUse, renewing := a.config.Source.Now(), a.current.dir, a.renewal != nil
 	a.expiry = startJob(ctx, &a.running, func(ctx context.Context) error {
-		err := expire(ctx, a.store, a.config.Source.cluster(), limit, func(dir string, h head) bool {
+		err := expire(ctx, a.store, a.config.Source.cluster(), now, a.config.Retention, func(dir string, h head) bool {
 			return dir == inUse || renewing && h.Newest == nil // A slow upload may look abandoned.
 		})
 		return cmp.Or(err, expireCopies(ctx, a.store, a.config.Source.liveSlices))

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -34,9 +33,17 @@ func findAncestors(ctx context.Context, store blob.Store, h head) ([]string, err
 	}
 	// A restore without a recorded point could be of any cluster that had begun by then.
 	known := min(len(h.Lineage), len(h.Origins))
-	own, clusters := clusterChains{{lineage: h.Lineage[:known], origins: h.Origins, former: h.Former}}, byCluster(chains)
-	maps.DeleteFunc(clusters, func(_ string, other clusterChains) bool { return !own.cameFrom(other) })
-	return slices.Sorted(maps.Keys(clusters)), nil
+	own := clusterChains{{lineage: h.Lineage[:known], origins: h.Origins, former: h.Former}}
+	var ancestors []string
+	for _, other := range byCluster(chains) {
+		if own.cameFrom(other) {
+			for _, c := range other {
+				ancestors = append(append(ancestors, c.Cluster), c.ancestors...)
+			}
+		}
+	}
+	slices.Sort(ancestors)
+	return slices.Compact(ancestors), nil
 }
 
 // checkUnambiguous fails if the operator may mean another cluster than the chosen one, of those that had

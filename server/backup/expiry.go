@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -37,9 +38,9 @@ func readHeads(ctx context.Context, store blob.Store) (map[string]head, error) {
 }
 
 // isExpired reports whether a cluster's continuous backup can restore every time since a limit without
-// a chain of its own, or of a cluster that it has replaced.
-func isExpired(h head, all map[string]head, cluster string, limit time.Time) bool {
-	if !h.Continuous || h.Updated.After(limit) || h.Cluster != cluster && !hasReplaced(all, cluster, h.Cluster, limit) {
+// a chain of its own, or of one of the replaced clusters.
+func isExpired(h head, all map[string]head, cluster string, limit time.Time, replaced ...string) bool {
+	if !h.Continuous || h.Updated.After(limit) || h.Cluster != cluster && !slices.Contains(replaced, h.Cluster) {
 		return false
 	}
 	if h.Newest == nil {
@@ -54,26 +55,30 @@ func isExpired(h head, all map[string]head, cluster string, limit time.Time) boo
 	return false
 }
 
-// hasReplaced reports whether a cluster came from another one that has uploaded nothing since a limit. After a drill,
-// the other one goes on, and deletes its chains itself.
-func hasReplaced(all map[string]head, cluster, other string, limit time.Time) (replaced bool) {
+// replacedClusters returns a cluster's ancestors that have uploaded nothing for as long as either's retention. After a
+// drill, the ancestor goes on, and even an idle one begins a new chain that often.
+func replacedClusters(all map[string]head, cluster string, now time.Time, retention time.Duration) (replaced []string) {
+	isActive := map[string]bool{}
 	for _, h := range all {
-		if h.Cluster == other && h.Updated.After(limit) {
-			return false
+		if h.Cluster == cluster {
+			replaced = append(replaced, h.Ancestors...)
+		} else if h.Continuous && now.Sub(h.Updated) < max(retention, cmp.Or(h.Retention, DefaultRetention)) {
+			isActive[h.Cluster] = true
 		}
-		replaced = replaced || h.Cluster == cluster && slices.Contains(h.Ancestors, other)
 	}
-	return replaced
+	return slices.DeleteFunc(replaced, func(ancestor string) bool { return isActive[ancestor] })
 }
 
-// expire deletes the chains that no time since a limit needs, except those in use.
-func expire(ctx context.Context, store blob.Store, cluster string, limit time.Time, isInUse func(dir string, h head) bool) error {
+// expire deletes the chains that no time within the retention needs, except those in use.
+func expire(ctx context.Context, store blob.Store, cluster string, now time.Time, retention time.Duration, isInUse func(dir string, h head) bool) error {
 	heads, err := readHeads(ctx, store)
 	if err != nil {
 		return err
 	}
-	staying := maps.Clone(heads)
-	maps.DeleteFunc(staying, func(dir string, h head) bool { return isExpired(h, heads, cluster, limit) && !isInUse(dir, h) })
+	staying, replaced := maps.Clone(heads), replacedClusters(heads, cluster, now, retention)
+	maps.DeleteFunc(staying, func(dir string, h head) bool {
+		return isExpired(h, heads, cluster, now.Add(-retention), replaced...) && !isInUse(dir, h)
+	})
 	for _, dir := range slices.Sorted(maps.Keys(heads)) {
 		if _, stays := staying[dir]; stays {
 			continue

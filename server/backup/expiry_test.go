@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/internal/blob"
 )
@@ -30,7 +31,7 @@ func TestErasureOutlivesTheChainsThatBeganBeforeIt(t *testing.T) {
 		err := errors.Join(
 			chain(0, 10, true), put(0, erasuresDir+minute(20).Format(timeLayout)+"-abcdefgh", erasureList{}),
 			chain(test.began, 45, test.continuous), chain(30, 50, true),
-			expire(t.Context(), store, "a", minute(40), func(string, head) bool { return false }))
+			expire(t.Context(), store, "a", minute(50), 10*time.Minute, func(string, head) bool { return false }))
 		left, listErr := store.List(t.Context(), dir(0)+erasuresDir)
 		if err != nil || listErr != nil || len(left) != test.want {
 			t.Errorf("%s: the erasures are %v: %v, %v", test.name, left, err, listErr)

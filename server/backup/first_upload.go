@@ -37,7 +37,11 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 	case resumes:
 		return c, nil
 	}
-	fresh.head.Ancestors = c.head.Ancestors
+	for _, h := range heads { // A node of an earlier release drops them from a head that it writes.
+		if len(h.Ancestors) > 0 {
+			fresh.head.Ancestors = h.Ancestors
+		}
+	}
 	return fresh, nil
 }
 

@@ -89,16 +89,17 @@ func appendJSON(dst []byte, value any) []byte {
 
 // A head describes a chain. It is the only object that is overwritten, and a restore does not need it.
 type head struct {
-	Cluster    string    `json:"cluster"`
-	Lineage    []int64   `json:"lineage,omitempty"`   // as in Point
-	Origins    []int64   `json:"origins,omitempty"`   // the points that those restores took, in milliseconds
-	Former     []string  `json:"former,omitempty"`    // the IDs that the cluster had before recoveries
-	Ancestors  []string  `json:"ancestors,omitempty"` // the clusters whose chains expire with this one's; see findAncestors
-	Damage     string    `json:"damage,omitempty"`    // what a check has found; the chain is being replaced
-	Continuous bool      `json:"continuous"`          // It expires.
-	Updated    time.Time `json:"updated"`             // when the chain last grew
-	First      time.Time `json:"first,omitzero"`      // of its first point
-	Newest     *Point    `json:"newest,omitempty"`    // nil before the first point, and once the chain has expired
+	Cluster    string        `json:"cluster"`
+	Lineage    []int64       `json:"lineage,omitempty"`   // as in Point
+	Origins    []int64       `json:"origins,omitempty"`   // the points that those restores took, in milliseconds
+	Former     []string      `json:"former,omitempty"`    // the IDs that the cluster had before recoveries
+	Ancestors  []string      `json:"ancestors,omitempty"` // the clusters whose chains expire with this one's; see findAncestors
+	Damage     string        `json:"damage,omitempty"`    // what a check has found; the chain is being replaced
+	Continuous bool          `json:"continuous"`          // It expires.
+	Retention  time.Duration `json:"retention,omitempty"` // of the uploading node, in nanoseconds
+	Updated    time.Time     `json:"updated"`             // when the chain last grew
+	First      time.Time     `json:"first,omitzero"`      // of its first point
+	Newest     *Point        `json:"newest,omitempty"`    // nil before the first point, and once the chain has expired
 }
 
 // A Point is a state of the cluster that can be restored.

@@ -425,8 +425,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "backup: chains expire before the retention has passed", file: "server/backup/archiver.go",
-		from:   "Now().Add(-a.config.Retention), a.current.dir",
-		to:     "Now(), a.current.dir",
+		from:   "now, a.config.Retention, func(",
+		to:     "now, 0, func(",
 		faults: "backups,kill", seeds: 4,
 	},
 	{
