@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -286,31 +286,38 @@ func (d *drillRun) checkConvertedRetry(ctx context.Context) error {
 	return nil
 }
 
-// A fetchCounter implements kgo.HookBrokerWrite.
-type fetchCounter struct{ atomic.Int64 }
-
-// OnBrokerWrite counts a request if it is a fetch.
-func (f *fetchCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key == kmsg.Fetch.Int16() {
-		f.Add(1)
-	}
-}
-
-// checkFetchRate checks that a consumer of one cold partition and several idle ones does not spin.
+// checkFetchRate checks that a consumer of a cold partition does not spin, although it has no backoff of its own.
 func (d *drillRun) checkFetchRate(ctx context.Context) error {
 	const most = 200
-	var fetches fetchCounter
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	return d.run.work.withKafka(func(c *kgo.Client) error {
-		for ctx.Err() == nil {
-			c.PollFetches(ctx)
-		}
-		if fetches.Load() > most {
-			return fmt.Errorf("a consumer has sent %d fetches in three seconds of the outage", fetches.Load())
+		for failures := 0; ctx.Err() == nil; {
+			if !errors.Is(fetchFirstTransfer(ctx, c), kerr.KafkaStorageError) {
+				time.Sleep(100 * time.Millisecond)
+			} else if failures++; failures > most {
+				return fmt.Errorf("more than %d fetches of a consumer have failed in three seconds of the outage", most)
+			}
 		}
 		return nil
-	}, kgo.WithHooks(&fetches), kgo.ConsumePartitions(allPartitions(transferTopic)))
+	})
+}
+
+// fetchFirstTransfer sends one fetch for the beginning of the transfers' first partition, and returns its error.
+func fetchFirstTransfer(ctx context.Context, c *kgo.Client) error {
+	topics, err := kadm.NewClient(c).ListTopics(ctx, transferTopic)
+	if err != nil {
+		return err
+	}
+	topic := topics[transferTopic]
+	request, wanted := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	request.MaxWaitMillis, request.MinBytes, wanted.PartitionMaxBytes = 500, 1, 1<<20
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: transferTopic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	response, err := request.RequestWith(ctx, c.Broker(int(topic.Partitions[0].Leader)))
+	if err != nil || len(response.Topics) == 0 {
+		return err
+	}
+	return kerr.ErrorForCode(response.Topics[0].Partitions[0].ErrorCode)
 }
 
 // removeSegments fills segments with a topic that it deletes, so that the nodes remove the entries of cold records.

@@ -151,7 +151,7 @@ func (f *fetchPass) readCold(ctx context.Context, p *partitionState, run *index.
 	return copied.Bytes(), copied, nil
 }
 
-// coldErrorDelay keeps consumers from spinning during an outage of the tier. franz-go repeats a fetch at
+// coldErrorDelay keeps consumers from spinning during an outage of the tier. franz-go 1.22.2 repeats a fetch at
 // once unless all its partitions have failed.
 const coldErrorDelay = 100 * time.Millisecond
 
