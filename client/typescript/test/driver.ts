@@ -4,6 +4,8 @@ import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { fetch } from 'undici';
 import * as stela from '../src/index.js';
 import { parse, stringify } from '../src/json.js';
@@ -44,11 +46,18 @@ async function audit(topic: stela.Topic, count: number) {
       next.set(key, version + 1);
     }
     result.events += events.length;
-    result.late = Math.max(result.late, process.memoryUsage.rss() / 1024);
-    if (result.events < count / 4) result.early = result.late;
-    if (result.events >= count) break;
+    if (result.events >= count / 4) result.early ||= liveKibibytes();
+    if (result.events >= count) return { ...result, late: liveKibibytes() };
   }
   return result;
+}
+
+// The resident memory would also count the young generation, which V8 keeps enlarging under load.
+function liveKibibytes() {
+  setFlagsFromString('--expose-gc');
+  (runInNewContext('gc') as () => void)();
+  const { heapUsed, external } = process.memoryUsage();
+  return Math.round((heapUsed + external) / 1024);
 }
 
 async function work(topic: stela.Topic, step: Step) {
