@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -150,7 +151,10 @@ func TestIdleConnections(t *testing.T) {
 			}
 			bytes := c.perConnection(test.count, talk)
 			t.Logf("%d bytes a connection", bytes)
-			if bytes > test.most {
+			// With the race detector, the same code needs larger stacks than it does in the product.
+			if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+				t.Log("NOT TESTED with the race detector: the memory that connections take")
+			} else if bytes > test.most {
 				t.Errorf("%d bytes a connection, wanted at most %d", bytes, test.most)
 			}
 			if open := c.server.metrics.Connections.Value(); open != int64(test.count+1) {
