@@ -84,7 +84,7 @@ var mutants = []mutant{
 		name: "services: a state of another type is kept", file: "services/framework/shape.go",
 		from: "!release.Fits(stored) || ",
 		to:   "",
-		test: "./services/framework/frameworktest TestSimulatedPurses",
+		test: "./services/framework/frameworktest TestSimulatedPursesWithAStateVersion",
 	},
 	{
 		name: "services: an old instance passes the inputs of a new reaction", file: "services/framework/internal/progress/watermark.go",

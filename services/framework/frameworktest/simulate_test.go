@@ -112,6 +112,16 @@ func TestSimulatedPurses(t *testing.T) {
 	frameworktest.Simulate(t, func() frameworktest.System { return purseSystem(0) })
 }
 
+// With a version, another build keeps the state, so only the state's new type makes the upgrade fold again.
+func TestSimulatedPursesWithAStateVersion(t *testing.T) {
+	frameworktest.Simulate(t, func() frameworktest.System {
+		s := purseSystem(0)
+		s.Components[0].(*framework.Entity[purse]).SetStateVersion(1)
+		s.Upgrades[0].(*framework.Entity[newPurse]).SetStateVersion(1)
+		return s
+	})
+}
+
 // The purses are divided from the start, or become divided with their upgrade.
 func TestSimulatedHandovers(t *testing.T) {
 	for _, fromStart := range []bool{true, false} {
