@@ -21,6 +21,14 @@ func TestBenchMatrixRejectsSettings(t *testing.T) {
 	}
 }
 
+// The missing compiler ends the command after it has accepted the source.
+func TestBenchMatrixAcceptsTheRepository(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	if _, problems, _ := stela(t, "", "bench", "matrix", "--source", "../.."); !strings.Contains(problems, "install Go") {
+		t.Error(problems)
+	}
+}
+
 // The job queue must survive the kill, whatever the speed of the machine.
 func TestBenchMatrixKillsTheMonolith(t *testing.T) {
 	if testing.Short() {

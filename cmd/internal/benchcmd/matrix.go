@@ -112,7 +112,7 @@ func (c *benchMatrix) check() error {
 	case c.out == "" || strings.HasSuffix(c.out, "/") || err == nil && info.IsDir():
 		return command.Usagef("--out %q is not a file; name one such as matrix.md", c.out)
 	}
-	if _, err := os.Stat(filepath.Join(s.Source, "bench", "matrix", "baseline")); err != nil {
+	if _, err := os.Stat(filepath.Join(s.Source, "bench", "matrix", "cmd")); err != nil {
 		return command.Usagef("%q does not contain Stela's source; name the repository's root with --source", s.Source)
 	}
 	if _, err := exec.LookPath("go"); err != nil {
