@@ -248,9 +248,18 @@ func (p program) useType(object *types.TypeName, name string) {
 		if values.Lookup(m.Pkg(), m.Name()) != nil {
 			receiver = name + "(x)" // not addressable, so the method must stay one of the value
 		}
-		if m.Exported() {
-			use(m.Name(), "var _ %s = %s.%s", p.text(method.Type()), receiver, m.Name())
+		if !m.Exported() {
+			continue
 		}
+		// The using function also declares the type parameters of a generic method.
+		s := method.Type().(*types.Signature)
+		own, ownArguments := p.generic(s.TypeParams())
+		plain := types.NewSignatureType(nil, nil, nil, s.Params(), s.Results(), s.Variadic())
+		all := parameters + own
+		if parameters != "" && own != "" {
+			all = strings.TrimSuffix(parameters, "]") + ", " + own[1:]
+		}
+		p.use(object, m.Name(), "func _%s(x %s) { var _ %s = %s.%s%s }", all, name, p.text(plain), receiver, m.Name(), ownArguments)
 	}
 }
 
