@@ -158,7 +158,9 @@ func fuzzChanges(f *testing.F, format string, seeds []change) {
 		if err != nil || again.Fingerprint() != reader.Fingerprint() {
 			t.Fatalf("the stored text is another schema: %v", err)
 		}
-		if reasons := reader.CheckReads(again); len(reasons) > 0 && format != "AVRO" { // An alias may name another field.
+		// Avro's aliases may name another field. So may a repeated number in Protobuf, which bars a new schema.
+		isAmbiguous := format == "AVRO" || reader.Flaw() != nil && strings.Contains(reader.Flaw().Error(), "same tag")
+		if reasons := reader.CheckReads(again); len(reasons) > 0 && !isAmbiguous {
 			t.Fatalf("the schema does not read itself: %q", reasons)
 		}
 		if writer, err := Parse(format, sourcesOf(before)); err == nil && len(reader.CheckReads(writer)) > maxReasons+1 {
