@@ -82,24 +82,43 @@ func TestChainsOfTheReplacedClusterExpire(t *testing.T) {
 	})
 }
 
-func TestDrillDeletesNoChainsOfOtherClusters(t *testing.T) {
+func longerRetention(config *server.Config) { config.Backup.Retention = 20 * time.Minute }
+
+func TestAncestorsChainsStayForItsOwnRetention(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		production, at := withSecret(t, func(config *server.Config) { config.Backup.Retention = 20 * time.Minute })
-		sibling := production.restore(at, production.backUp)
+		old, at := withSecret(t, longerRetention)
+		sibling := old.restore(at, old.backUp)
 		time.Sleep(lossLimit)
 		sibling.StopAll()
-		time.Sleep(time.Second)
-		others := production.chains()
-		drill := production.restore(at, production.backUp, shortRetention)
-		drill.resumeRetention()
-		writeFor(12, drill) // Production is idle, and so uploads nothing.
-		drill.wantChains(true, others...)
+		time.Sleep(10 * time.Minute)
+		others := old.chains()
+		c := old.restore(at, old.backUp, shortRetention)
+		c.resumeRetention()
+		writeFor(12, c) // The old cluster is idle, so it uploads only the first point of its next chain.
+		old.StopAll()
+		writeFor(12, c)
+		c.wantChains(true, others...)
 
-		// Production's own retention ends. The drill's first chain has expired by then, but its later ones name its ancestor.
+		// The new cluster's first chain has expired by now, but its later ones name its ancestor.
+		writeFor(12, c)
+		c.wantChains(false, others[0])
+		c.wantChains(true, others[1])
+		c.restore(time.Time{}).want("person", "secret") // It is still known to have replaced its sibling.
+	})
+}
+
+func TestCloneKeepsTheChainsOfProductionAfterItsLoss(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		production, at := withSecret(t, shortRetention)
+		id := production.chains()[0].Cluster
+		clone := production.restore(at, production.backUp, shortRetention)
+		clone.resumeRetention()
+		writeFor(7, production, clone)
 		production.StopAll()
-		writeFor(12, drill)
-		drill.wantChains(false, others[0])
-		drill.wantChains(true, others[1])
-		drill.restore(time.Time{}).want("person", "secret") // It is still known to have replaced its sibling.
+		last := slices.DeleteFunc(production.chains(), func(c backup.Chain) bool { return c.Cluster != id || c.Expired })
+		writeFor(12, clone)
+		if clone.wantChains(true, last...); len(last) == 0 {
+			t.Error("production had no chain")
+		}
 	})
 }

@@ -55,18 +55,31 @@ func isExpired(h head, all map[string]head, cluster string, limit time.Time, rep
 	return false
 }
 
-// replacedClusters returns a cluster's ancestors that have uploaded nothing for as long as either's retention. After a
-// drill, the ancestor goes on, and even an idle one begins a new chain that often.
-func replacedClusters(all map[string]head, cluster string, now time.Time, retention time.Duration) (replaced []string) {
-	isActive := map[string]bool{}
+// replacedClusters returns a cluster's ancestors that stopped uploading within the longer of the two retentions after
+// the fork, and have been silent for that long. Even an idle cluster begins a new chain that often, so an ancestor
+// that went on is in use beside this cluster, as production is beside a drill.
+func replacedClusters(all map[string]head, cluster string, now time.Time, retention time.Duration) []string {
+	own := withAncestors(all, cluster)
+	return slices.DeleteFunc(slices.Clone(own.Ancestors), func(ancestor string) bool {
+		for _, h := range all {
+			period := max(retention, cmp.Or(h.Retention, DefaultRetention))
+			if h.Cluster == ancestor && h.Continuous && (now.Sub(h.Updated) < period || h.Updated.Sub(own.Forked) > period) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// withAncestors returns a head of a cluster that names its ancestors, or a zero one. A node of an earlier release
+// drops them from the heads that it writes.
+func withAncestors(all map[string]head, cluster string) head {
 	for _, h := range all {
-		if h.Cluster == cluster {
-			replaced = append(replaced, h.Ancestors...)
-		} else if h.Continuous && now.Sub(h.Updated) < max(retention, cmp.Or(h.Retention, DefaultRetention)) {
-			isActive[h.Cluster] = true
+		if h.Cluster == cluster && len(h.Ancestors) > 0 {
+			return h
 		}
 	}
-	return slices.DeleteFunc(replaced, func(ancestor string) bool { return isActive[ancestor] })
+	return head{}
 }
 
 // expire deletes the chains that no time within the retention needs, except those in use.

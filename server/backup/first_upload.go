@@ -19,9 +19,13 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 	}
 	maps.DeleteFunc(heads, func(_ string, h head) bool { return h.Cluster != source.cluster() || !h.Continuous })
 	fresh := newChain(source, a.store, true)
+	fresh.head.Retention = a.config.Retention
 	if len(heads) == 0 {
 		if fresh.head.Ancestors, err = findAncestors(ctx, a.store, fresh.head); err != nil {
 			return nil, err
+		}
+		if len(fresh.head.Ancestors) > 0 {
+			fresh.head.Forked = fresh.head.Updated
 		}
 		return fresh, nil
 	}
@@ -37,11 +41,8 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 	case resumes:
 		return c, nil
 	}
-	for _, h := range heads { // A node of an earlier release drops them from a head that it writes.
-		if len(h.Ancestors) > 0 {
-			fresh.head.Ancestors = h.Ancestors
-		}
-	}
+	earlier := withAncestors(heads, source.cluster())
+	fresh.head.Ancestors, fresh.head.Forked = earlier.Ancestors, earlier.Forked
 	return fresh, nil
 }
 

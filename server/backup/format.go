@@ -94,6 +94,7 @@ type head struct {
 	Origins    []int64       `json:"origins,omitempty"`   // the points that those restores took, in milliseconds
 	Former     []string      `json:"former,omitempty"`    // the IDs that the cluster had before recoveries
 	Ancestors  []string      `json:"ancestors,omitempty"` // the clusters whose chains expire with this one's; see findAncestors
+	Forked     time.Time     `json:"forked,omitzero"`     // when the cluster's first chain recorded them
 	Damage     string        `json:"damage,omitempty"`    // what a check has found; the chain is being replaced
 	Continuous bool          `json:"continuous"`          // It expires.
 	Retention  time.Duration `json:"retention,omitempty"` // of the uploading node, in nanoseconds

@@ -164,7 +164,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
-		t.Add("old backup", "it expires with the new cluster's --backup-retention if that cluster backs up to the same location; otherwise it keeps erased data until you delete it")
+		t.Add("old backup", "it expires with the longer of the two clusters' retentions if the new one backs up to the same location; otherwise it keeps erased data until you delete it")
 	}
 	for _, chain := range r.OldChains {
 		t.Add("to delete it", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
