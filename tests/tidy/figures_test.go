@@ -27,14 +27,15 @@ var readmeRows = []string{
 
 // TestFigures checks that the README's tables are those that the benchmark's results give.
 func TestFigures(t *testing.T) {
-	rows := slices.DeleteFunc(against(tableAfter(t, "bench/RESULTS.md", "## Summary"), "Kafka", "Kafka, sync"), func(row []string) bool {
+	summary := tableAfter(t, "bench/RESULTS.md", "## Summary")
+	rows := slices.DeleteFunc(against(summary, "Kafka", "Kafka, sync"), func(row []string) bool {
 		return row[0] != "" && !slices.Contains(readmeRows, row[0])
 	})
 	if len(rows) != 1+len(readmeRows) {
 		t.Fatalf("of the rows %q, bench/RESULTS.md has only %q", readmeRows, rows[1:])
 	}
 	checkFigures(t, "figures", markdown(rows))
-	checkFigures(t, "saga", markdown(against(tableAfter(t, "bench/saga/RESULTS.md", "## Summary"), "Restate")))
+	checkFigures(t, "saga", markdown(against(summary, "Restate")))
 }
 
 // checkFigures compares the README's generated table of that name with figures, or with -update replaces it.
