@@ -4,9 +4,14 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+// readerWait is how long a fetch waits for records. franz-go may send its first fetch before it has added all partitions,
+// and the others then wait that long too, so its default of five seconds is too much.
+const readerWait = time.Second
 
 // ReaderConfig configures a Reader.
 type ReaderConfig struct {
@@ -57,7 +62,7 @@ func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
 
 func (c *Client) reader(partitions map[string]map[int32]kgo.Offset, maxBytes int32, options ...kgo.Opt) (*Reader, error) {
 	k, err := c.kafka(append(options,
-		kgo.ConsumePartitions(partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
+		kgo.ConsumePartitions(partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.FetchMaxWait(readerWait),
 		kgo.FetchMaxBytes(fetchBytes(maxBytes)), kgo.FetchMaxPartitionBytes(fetchBytes(maxBytes)),
 	)...)
 	if err != nil {
