@@ -55,6 +55,9 @@ func isExpired(h head, all map[string]head, cluster string, limit time.Time, rep
 	return false
 }
 
+// renewalMargin is how long an idle cluster may need to notice that its next chain is due.
+const renewalMargin = time.Minute
+
 // replacedClusters returns a cluster's ancestors that stopped uploading within the longer of the two retentions after
 // the fork, and have been silent for that long. Even an idle cluster begins a new chain that often, so an ancestor
 // that went on is in use beside this cluster, as production is beside a drill.
@@ -63,7 +66,7 @@ func replacedClusters(all map[string]head, cluster string, now time.Time, retent
 	return slices.DeleteFunc(slices.Clone(own.Ancestors), func(ancestor string) bool {
 		for _, h := range all {
 			period := max(retention, cmp.Or(h.Retention, DefaultRetention))
-			if h.Cluster == ancestor && h.Continuous && (now.Sub(h.Updated) < period || h.Updated.Sub(own.Forked) > period) {
+			if h.Cluster == ancestor && h.Continuous && (now.Sub(h.Updated) < period+renewalMargin || h.Updated.Sub(own.Forked) > period) {
 				return true
 			}
 		}

@@ -50,3 +50,16 @@ func TestChainExpiresOnceItsSuccessorCoversTheRetention(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleAncestorGetsTimeToRenewItsChain(t *testing.T) {
+	const retention = 20 * time.Minute
+	all := map[string]head{
+		"old": {Cluster: "a", Continuous: true, Retention: retention, Updated: minute(0)},
+		"new": {Cluster: "b", Continuous: true, Ancestors: []string{"a"}, Forked: minute(1)},
+	}
+	for silence, want := range map[time.Duration]bool{retention + pointInterval: false, retention + 2*time.Minute: true} {
+		if got := replacedClusters(all, "b", minute(0).Add(silence), retention); (len(got) > 0) != want {
+			t.Errorf("after a silence of %v, the replaced clusters are %v", silence, got)
+		}
+	}
+}
