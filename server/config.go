@@ -3,8 +3,10 @@ package server
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
+	"os"
 	"strconv"
 	"time"
 
@@ -117,6 +119,8 @@ type Config struct {
 	Storage log.FS          // default: the operating system's
 	Network network.Network // default: TCP
 	Logger  *slog.Logger    // default: none
+	// System has the files under /proc and /sys from which the recent cache learns the free memory. Default: the operating system's.
+	System fs.FS
 	// Clock tells this node's time of day, which may be wrong in simulations. Default: time.Now.
 	Clock func() time.Time
 	// Fatal is called when the node cannot continue, and perhaps cannot even be closed, as with a disk that hangs. Default: Run
@@ -193,6 +197,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ReadBytes == 0 {
 		c.ReadBytes = memoryDefault(128<<20, 8)
+	}
+	if c.System == nil {
+		c.System = os.DirFS("/")
 	}
 	if c.ScrubBytes == 0 {
 		c.ScrubBytes = 8 << 20

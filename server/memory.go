@@ -41,8 +41,8 @@ func pooledBufferBytes() int64 { return memoryDefault(32<<20, 16) }
 // httpBytesInFlight is httpapi.Config.MaxBytesInFlight. Two of the largest bodies always fit.
 func httpBytesInFlight() int { return int(max(8<<20, memoryDefault(64<<20, 16))) }
 
-// spareLimit returns log.Config.SpareLimit for the system whose files are in root.
-func (c Config) spareLimit(root fs.FS) func(held int64) int64 {
+// spareLimit returns log.Config.SpareLimit.
+func (c Config) spareLimit() func(held int64) int64 {
 	if c.RecentBytes <= 0 {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (c Config) spareLimit(root fs.FS) func(held int64) int64 {
 	}
 	logged := false
 	return func(held int64) int64 {
-		spare, err := freememory.Spare(root)
+		spare, err := freememory.Spare(c.System)
 		if err == nil {
 			return min(most, freememory.Share(spare, held))
 		}

@@ -54,11 +54,11 @@ func TestSpareLimit(t *testing.T) {
 		"unknown and configured": {nil, 256 << 20, math.MaxInt64, 256 << 20},
 	} {
 		debug.SetMemoryLimit(test.goLimit)
-		if got := (Config{RecentBytes: test.configured}).withDefaults().spareLimit(test.root)(0); got != test.want {
+		if got := (Config{RecentBytes: test.configured, System: test.root}).withDefaults().spareLimit()(0); got != test.want {
 			t.Errorf("%s: %d bytes, want %d", name, got, test.want)
 		}
 	}
-	if (Config{}).withDefaults().spareLimit(machine("10485760")) != nil {
+	if (Config{System: machine("10485760")}).withDefaults().spareLimit() != nil {
 		t.Error("an embedded node has a recent cache by default")
 	}
 	if (Config{RecentBytes: 1 << 20}).Validate() == nil {

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -238,7 +237,7 @@ func (s *Server) openStorage() error {
 	}
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
-		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(os.DirFS("/")), Direct: c.DirectIO,
+		TailBytes: c.TailBytes, ReadBytes: c.ReadBytes, SpareLimit: c.spareLimit(), Direct: c.DirectIO,
 		Pool: s.pool, Logger: s.logger, Fatal: s.fatal, HangTimeout: c.Timing.DiskHang, Ballast: s.ballast, NoReserve: c.Dev,
 	}
 	s.log, err = log.Open(stored)

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing/fstest"
 	"time"
 
 	"github.com/stela-db/stela/internal/network"
@@ -30,6 +31,9 @@ const (
 	readyTimeout = 5 * time.Minute
 	exitTimeout  = 5 * time.Second // how long a stopped process may take to end its goroutines
 )
+
+// simSystem gives every machine plenty of free memory. With the host's files, a seed would depend on the host's load.
+var simSystem = fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal: 16777216 kB\nMemAvailable: 16777216 kB\n")}}
 
 // errStopped is returned if the process was ended by a fault during its start.
 var errStopped = errors.New("the process was ended while it started")
@@ -240,7 +244,7 @@ func (c *Cluster) bootOnce(id int32) error {
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.networkOf(host, process), Logger: c.logger.With("node", id),
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
-		RecentBytes: c.recentBytes, Clock: m.now, Tier: tierOf(storeClient{c.tier, host, process}),
+		RecentBytes: c.recentBytes, System: simSystem, Clock: m.now, Tier: tierOf(storeClient{c.tier, host, process}),
 		Timing:        server.Timing{Heartbeat: c.heartbeat},
 		BrokerConfigs: map[string]string{"broker.rack": c.rackOf(id)},
 		Fatal: func(err error) {

@@ -135,7 +135,7 @@ func readReplica(m *machine, shard record.Shard) (r *replica, err error) {
 	if err != nil {
 		return nil, err
 	}
-	eventLog, err := log.Open(log.Config{FS: fs, Dir: fs.PathJoin(dataFolder, "log"), Incarnation: identity.Incarnation, SegmentBytes: simSegment, TailBytes: simTail, Pool: frame.NewPool(1 << 20)})
+	eventLog, err := log.Open(log.Config{FS: fs, Dir: fs.PathJoin(dataFolder, "log"), Incarnation: identity.Incarnation, SegmentBytes: simSegment, TailBytes: simTail, Pool: frame.NewPool(simSegment)})
 	if err != nil {
 		return nil, err
 	}
