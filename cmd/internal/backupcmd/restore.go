@@ -164,7 +164,8 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
-		t.Add("old backup", "it expires with the longer of the two clusters' retentions if the new one backs up to the same location; otherwise it keeps erased data until you delete it")
+		t.Add("old backup", "keep it if this is a drill or a clone; if the new cluster replaces the old one and backs up to the same location, it expires by itself")
+		t.Add("otherwise", "it keeps erased data, so delete it once the old cluster is gone and the new backup goes back far enough")
 	}
 	for _, chain := range r.OldChains {
 		t.Add("to delete it", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
