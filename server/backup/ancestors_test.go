@@ -1,8 +1,10 @@
 package backup_test
 
 import (
+	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testoutput"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -111,14 +114,23 @@ func TestCloneKeepsTheChainsOfProductionAfterItsLoss(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		production, at := withSecret(t, shortRetention)
 		id := production.chains()[0].Cluster
-		clone := production.restore(at, production.backUp, shortRetention)
+		var output testoutput.Buffer
+		clone := production.restore(at, production.backUp, shortRetention, func(config *server.Config) {
+			config.Logger = slog.New(slog.NewTextHandler(&output, nil))
+		})
 		clone.resumeRetention()
 		writeFor(7, production, clone)
+		if strings.Contains(output.String(), "never expire") {
+			t.Errorf("the clone calls the chains of a running cluster abandoned:\n%s", &output)
+		}
 		production.StopAll()
 		last := slices.DeleteFunc(production.chains(), func(c backup.Chain) bool { return c.Cluster != id || c.Expired })
 		writeFor(12, clone)
 		if clone.wantChains(true, last...); len(last) == 0 {
-			t.Error("production had no chain")
+			t.Fatal("production had no chain")
+		}
+		if want := last[len(last)-1].Name + "; delete those"; !strings.Contains(output.String(), want) {
+			t.Errorf("the clone's log lacks %q:\n%s", want, &output)
 		}
 	})
 }

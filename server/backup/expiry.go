@@ -65,12 +65,34 @@ func replacedClusters(all map[string]head, cluster string, now time.Time, retent
 	own := withAncestors(all, cluster)
 	return slices.DeleteFunc(slices.Clone(own.Ancestors), func(ancestor string) bool {
 		for _, h := range all {
-			period := max(retention, cmp.Or(h.Retention, DefaultRetention))
-			if h.Cluster == ancestor && h.Continuous && (now.Sub(h.Updated) < period+renewalMargin || h.Updated.Sub(own.Forked) > period) {
+			if h.Cluster == ancestor && (h.mayBeInUse(now, retention) || h.Continuous && h.Updated.Sub(own.Forked) > h.longerRetention(retention)) {
 				return true
 			}
 		}
 		return false
+	})
+}
+
+func (h *head) longerRetention(retention time.Duration) time.Duration {
+	return max(retention, cmp.Or(h.Retention, DefaultRetention))
+}
+
+// mayBeInUse reports whether a chain is continuous, and too recent to show that its cluster has stopped uploading.
+func (h *head) mayBeInUse(now time.Time, retention time.Duration) bool {
+	return h.Continuous && now.Sub(h.Updated) < h.longerRetention(retention)+renewalMargin
+}
+
+// abandonedChains returns the continuous chains that nobody will expire: their cluster has stopped uploading, and
+// this one has not replaced it.
+func abandonedChains(all map[string]head, cluster string, now time.Time, retention time.Duration) []string {
+	expiring := append(replacedClusters(all, cluster, now, retention), cluster)
+	for _, h := range all {
+		if h.mayBeInUse(now, retention) {
+			expiring = append(expiring, h.Cluster)
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(dir string) bool {
+		return !all[dir].Continuous || all[dir].Newest == nil || slices.Contains(expiring, all[dir].Cluster)
 	})
 }
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -61,5 +62,22 @@ func TestIdleAncestorGetsTimeToRenewItsChain(t *testing.T) {
 		if got := replacedClusters(all, "b", minute(0).Add(silence), retention); (len(got) > 0) != want {
 			t.Errorf("after a silence of %v, the replaced clusters are %v", silence, got)
 		}
+	}
+}
+
+func TestChainsThatNobodyExpiresAreAbandoned(t *testing.T) {
+	const retention = 10 * time.Minute
+	chain := func(cluster string, updated int) head {
+		return head{Cluster: cluster, Continuous: true, Retention: retention, Updated: minute(updated), Newest: &Point{}}
+	}
+	own, single := chain("own", 50), chain("other", 0)
+	own.Ancestors, own.Forked, single.Continuous = []string{"replaced", "returned"}, minute(1), false
+	all := map[string]head{
+		"own": own, "own, old": chain("own", 5), "single": single, "replaced": chain("replaced", 0),
+		"living": chain("living", 45), "living, old": chain("living", 5),
+		"first attempt": chain("attempt", 3), "returned": chain("returned", 20),
+	}
+	if got, want := abandonedChains(all, "own", minute(50), retention), []string{"first attempt", "returned"}; !slices.Equal(got, want) {
+		t.Errorf("the abandoned chains are %q, want %q", got, want)
 	}
 }

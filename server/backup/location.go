@@ -37,6 +37,7 @@ func (a *Archiver) watchLocation(ctx context.Context) {
 		wait, failures = checkInterval, 0
 		a.warn(&a.status.accessProblem, "")
 		a.noteOtherClusters(heads)
+		a.noteAbandonedChains(heads)
 		a.noteAbsentUser(ctx)
 		if applied != nil && !s.covered.After(appliedAt.Add(pollInterval)) { // The margin is for the nodes' clocks.
 			continue
@@ -78,6 +79,16 @@ func (a *Archiver) noteOtherClusters(heads map[string]head) {
 		}
 	}
 	a.warn(&a.status.otherCluster, problem)
+}
+
+// noteAbandonedChains names the chains that erasures no longer reach. Only the operator knows whether they are still wanted.
+func (a *Archiver) noteAbandonedChains(heads map[string]head) {
+	problem := ""
+	if dirs := abandonedChains(heads, a.config.Source.cluster(), a.config.Source.Now(), a.config.Retention); len(dirs) > 0 {
+		problem = fmt.Sprintf("chains of a cluster that has stopped uploading never expire, and may keep erased events: %s; "+
+			"delete those that nobody needs with 'stela backup forget LOCATION/CHAIN --delete'", strings.ReplaceAll(strings.Join(dirs, ", "), "/", ""))
+	}
+	a.warn(&a.status.abandonedChains, problem)
 }
 
 // warn sets a field of the status, and logs the beginning of a problem.
