@@ -266,7 +266,9 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 		return fmt.Errorf("the node of %s is in a cluster with the nodes %s, but has no cluster address: pass --raft %s",
 			n.config.Dir, formatNodes(others), n.roster.Addresses()[n.config.Node])
 	}
-	greets := n.roster.Listens() && n.currentIdentity().isFormed()
+	// As soon as a new node listens, another one may make it enter a cluster, which starts the groups.
+	wasFormed := n.currentIdentity().isFormed()
+	greets := n.roster.Listens() && wasFormed
 	if greets {
 		if err := n.discovery.greetAll(false); err != nil {
 			return err
@@ -275,7 +277,7 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	if err := n.endpoint.Start(); err != nil {
 		return fmt.Errorf("start the cluster listener: %w", err)
 	}
-	if err := n.startOrFound(); err != nil {
+	if err := n.startOrFound(wasFormed); err != nil {
 		return err
 	}
 	if !n.roster.hasOtherVoters() {
@@ -296,8 +298,8 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	return n.watchBackups()
 }
 
-func (n *Node) startOrFound() error {
-	if n.currentIdentity().isFormed() {
+func (n *Node) startOrFound(wasFormed bool) error {
+	if wasFormed {
 		if err := n.discovery.claimPeers(); err != nil {
 			return err
 		}
