@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
@@ -20,7 +22,7 @@ func testSlowAlerts(t *testing.T) {
 	const a, b = `{job="j",instance="a"}`, `{job="j",instance="b"}`
 	const queueOnA, queueOnB = `{job="j",instance="a",queue="q"}`, `{job="j",instance="b",queue="q"}`
 	const linkToX = `stela_link_target_info{job="j",instance="a",cluster_id="x"}`
-	var tests []object
+	tests := map[string][]object{} // by alert
 	for _, test := range []struct {
 		alert         string
 		input         series
@@ -109,16 +111,37 @@ func testSlowAlerts(t *testing.T) {
 				"eval_time": at, "exp_samples": []object{{"labels": "{}", "value": count}},
 			})
 		}
-		tests = append(tests, object{"interval": "1m", "input_series": input, "promql_expr_test": checks})
+		tests[test.alert] = append(tests[test.alert], object{"interval": "1m", "input_series": input, "promql_expr_test": checks})
 	}
-	var rules bytes.Buffer
-	must(t, monitoring.WriteRules(&rules))
-	text, err := yaml.Marshal(object{"rule_files": []string{"rules.yml"}, "tests": tests})
-	must(t, err)
-	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "rules.yml"), rules.Bytes(), 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "tests.yml"), text, 0o600))
-	if output, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", filepath.Join(dir, "tests.yml")).CombinedOutput(); err != nil {
+	dir, arguments := t.TempDir(), []string{"test", "rules"}
+	write := func(name string, value object) string {
+		text, err := yaml.Marshal(value)
+		must(t, err)
+		must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
+		return filepath.Join(dir, name)
+	}
+	for alert, cases := range tests {
+		rules := write(alert+".yml", object{"groups": []object{{"name": "stela", "rules": rulesFor(t, alert)}}})
+		arguments = append(arguments, write(alert+"_test.yml", object{"rule_files": []string{rules}, "tests": cases}))
+	}
+	if output, err := exec.CommandContext(t.Context(), "promtool", arguments...).CombinedOutput(); err != nil {
 		t.Errorf("promtool (Debian's package prometheus has it): %v\n%s", err, output)
 	}
+}
+
+// rulesFor returns the rule of an alert and those of the alerts that it reads. promtool evaluates every
+// rule that it is given, for each minute of up to a day.
+func rulesFor(t *testing.T, alert string) []map[string]any {
+	t.Helper()
+	var text bytes.Buffer
+	must(t, monitoring.WriteRules(&text))
+	var file struct {
+		Groups []struct{ Rules []map[string]any }
+	}
+	must(t, yaml.Unmarshal(text.Bytes(), &file))
+	rules := file.Groups[0].Rules
+	own := rules[slices.IndexFunc(rules, func(rule map[string]any) bool { return rule["alert"] == alert })]
+	return slices.DeleteFunc(rules, func(rule map[string]any) bool {
+		return rule["alert"] != alert && !strings.Contains(fmt.Sprint(own["expr"]), fmt.Sprint(rule["alert"]))
+	})
 }
