@@ -150,7 +150,6 @@ ci: ## what must pass before a change lands; stops at the first failure
 static:
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target module vet lint lint-web build cross
 
-# The saved seeds use the processors while the other tests wait for processes.
 .PHONY: system
 system:
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target long smoke polyglot browser
@@ -193,11 +192,12 @@ cross: ## compile for every platform
 		$(GO) build -buildvcs=false -ldflags '-s -w' -o "$${XDG_CACHE_HOME:-$$HOME/.cache}/stela-cross/$$platform/" ./cmd/stela ./cmd/shop; \
 	done
 
+# The saved seeds start late. Beside all other tests, they would get too little of the processors to end within their limits.
 .PHONY: long
 long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
 		-run '^Test(Regressions|RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
-		./tests/simtest ./tests/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./tests/crossing
+		./tests/compat ./cmd/stela ./cmd/shop ./tests/crossing ./tests/simtest ./cmd/internal/monitoring
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
