@@ -386,7 +386,7 @@ func (n *Node) startGroups() error {
 	return n.setIdentity(&identity)
 }
 
-// setIdentity stores and replaces the identity. The caller holds startLock, or Start has not returned.
+// setIdentity stores and replaces the identity. The caller holds startLock, or the node is being restored or recovered.
 func (n *Node) setIdentity(identity *identityFile) error {
 	if err := identity.save(n.config.FS, n.config.Dir); err != nil {
 		return err
