@@ -164,8 +164,8 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
-		t.Add("old backup", "keep it if this is a drill or a clone; if the new cluster replaces the old one and backs up to the same location, it expires by itself")
-		t.Add("otherwise", "it keeps erased data, so delete it once the old cluster is gone and the new backup goes back far enough")
+		t.Add("in a drill", "keep the old backup, and give this node another --backup location or none")
+		t.Add("otherwise", "the old backup expires if the new cluster backs up to its location; if not, it keeps erased data, so delete it once you no longer need its restore points")
 	}
 	for _, chain := range r.OldChains {
 		t.Add("to delete it", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
