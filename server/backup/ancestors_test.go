@@ -129,8 +129,8 @@ func TestCloneKeepsTheChainsOfProductionAfterItsLoss(t *testing.T) {
 		if clone.wantChains(true, last...); len(last) == 0 {
 			t.Fatal("production had no chain")
 		}
-		if want := last[len(last)-1].Name + "; delete those"; !strings.Contains(output.String(), want) {
-			t.Errorf("the clone's log lacks %q:\n%s", want, &output)
+		if want := `--delete'" chain=` + last[len(last)-1].Name; strings.Count(output.String(), want) != 1 {
+			t.Errorf("the clone's log must have %q once:\n%s", want, &output)
 		}
 	})
 }

@@ -82,17 +82,20 @@ func (h *head) mayBeInUse(now time.Time, retention time.Duration) bool {
 	return h.Continuous && now.Sub(h.Updated) < h.longerRetention(retention)+renewalMargin
 }
 
-// abandonedChains returns the continuous chains that nobody will expire: their cluster has stopped uploading, and
-// this one has not replaced it.
+// abandonedChains returns the continuous chains that will never expire: their cluster has stopped uploading, and
+// this one has not replaced it. It returns none until this cluster has a restore point, since they may be its only backup.
 func abandonedChains(all map[string]head, cluster string, now time.Time, retention time.Duration) []string {
-	expiring := append(replacedClusters(all, cluster, now, retention), cluster)
+	expiring, hasPoint := append(replacedClusters(all, cluster, now, retention), cluster), false
 	for _, h := range all {
+		hasPoint = hasPoint || h.Cluster == cluster && h.Continuous && h.Newest != nil
 		if h.mayBeInUse(now, retention) {
 			expiring = append(expiring, h.Cluster)
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(dir string) bool {
-		return !all[dir].Continuous || all[dir].Newest == nil || slices.Contains(expiring, all[dir].Cluster)
+		h := all[dir]
+		isDeleted := h.Newest == nil && !h.First.IsZero() // Only its erasures are left.
+		return !hasPoint || !h.Continuous || isDeleted || slices.Contains(expiring, h.Cluster)
 	})
 }
 

@@ -65,7 +65,7 @@ func TestIdleAncestorGetsTimeToRenewItsChain(t *testing.T) {
 	}
 }
 
-func TestChainsThatNobodyExpiresAreAbandoned(t *testing.T) {
+func TestChainsThatNeverExpireAreAbandoned(t *testing.T) {
 	const retention = 10 * time.Minute
 	chain := func(cluster string, updated int) head {
 		return head{Cluster: cluster, Continuous: true, Retention: retention, Updated: minute(updated), Newest: &Point{}}
@@ -76,8 +76,13 @@ func TestChainsThatNobodyExpiresAreAbandoned(t *testing.T) {
 		"own": own, "own, old": chain("own", 5), "single": single, "replaced": chain("replaced", 0),
 		"living": chain("living", 45), "living, old": chain("living", 5),
 		"first attempt": chain("attempt", 3), "returned": chain("returned", 20),
+		"first upload": {Cluster: "drill", Continuous: true, Retention: retention, Updated: minute(3)},
+		"deleted":      {Cluster: "drill", Continuous: true, Retention: retention, Updated: minute(3), First: minute(2)},
 	}
-	if got, want := abandonedChains(all, "own", minute(50), retention), []string{"first attempt", "returned"}; !slices.Equal(got, want) {
+	if got, want := abandonedChains(all, "own", minute(50), retention), []string{"first attempt", "first upload", "returned"}; !slices.Equal(got, want) {
 		t.Errorf("the abandoned chains are %q, want %q", got, want)
+	}
+	if got := abandonedChains(all, "just restored", minute(50), retention); len(got) > 0 {
+		t.Errorf("a cluster without a restore point calls %q abandoned", got)
 	}
 }

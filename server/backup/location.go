@@ -22,6 +22,7 @@ func (a *Archiver) watchLocation(ctx context.Context) {
 	var applied []record.Index
 	var appliedAt time.Time
 	failures := 0 // in a row
+	logged := map[string]bool{}
 	for wait := pollInterval; sleep.For(ctx, wait) == nil; {
 		if wait = pollInterval; a.config.Ready() != nil {
 			continue
@@ -37,7 +38,7 @@ func (a *Archiver) watchLocation(ctx context.Context) {
 		wait, failures = checkInterval, 0
 		a.warn(&a.status.accessProblem, "")
 		a.noteOtherClusters(heads)
-		a.noteAbandonedChains(heads)
+		a.logAbandonedChains(heads, logged)
 		a.noteAbsentUser(ctx)
 		if applied != nil && !s.covered.After(appliedAt.Add(pollInterval)) { // The margin is for the nodes' clocks.
 			continue
@@ -81,14 +82,16 @@ func (a *Archiver) noteOtherClusters(heads map[string]head) {
 	a.warn(&a.status.otherCluster, problem)
 }
 
-// noteAbandonedChains names the chains that erasures no longer reach. Only the operator knows whether they are still wanted.
-func (a *Archiver) noteAbandonedChains(heads map[string]head) {
-	problem := ""
-	if dirs := abandonedChains(heads, a.config.Source.cluster(), a.config.Source.Now(), a.config.Retention); len(dirs) > 0 {
-		problem = fmt.Sprintf("chains of a cluster that has stopped uploading never expire, and may keep erased events: %s; "+
-			"delete those that nobody needs with 'stela backup forget LOCATION/CHAIN --delete'", strings.ReplaceAll(strings.Join(dirs, ", "), "/", ""))
+// logAbandonedChains names the chains that erasures no longer reach, except those that it has named before. Only the
+// operator knows whether they are still wanted. Bad health would hold up rolling restarts, so this is only logged.
+func (a *Archiver) logAbandonedChains(heads map[string]head, logged map[string]bool) {
+	for _, dir := range abandonedChains(heads, a.config.Source.cluster(), a.config.Source.Now(), a.config.Retention) {
+		if !logged[dir] {
+			logged[dir] = true
+			a.config.Logger.Warn("backup: a chain of a cluster that has stopped uploading will never expire, and may keep erased events; "+
+				"if you do not need it, run 'stela backup forget LOCATION/CHAIN --delete'", "chain", strings.TrimSuffix(dir, "/"))
+		}
 	}
-	a.warn(&a.status.abandonedChains, problem)
 }
 
 // warn sets a field of the status, and logs the beginning of a problem.

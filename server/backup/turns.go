@@ -51,9 +51,6 @@ type status struct {
 	mountProblem   string // see mountGuard
 	absentChain    string // see findAbsentUser
 
-	// This is only logged, because bad health would hold up rolling restarts.
-	abandonedChains string
-
 	// watchBucket and the probes set these. An unchecked setting is only logged.
 	doubt, denial, hazard, unchecked string
 
