@@ -86,9 +86,7 @@ func CommittedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm
 	if err = cmp.Or(err, fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, fmt.Errorf("offsets of group %s: %w", group, err)
 	}
-	offsets := fetched.Offsets()
-	offsets.DeleteFunc(func(o kadm.Offset) bool { return o.At < 0 })
-	return offsets, nil
+	return fetched.Offsets(), nil
 }
 
 // IsDisplayOnly reports whether committed offsets are those of a service, which never reads them.
