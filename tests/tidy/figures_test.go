@@ -21,7 +21,6 @@ var readmeRows = []string{
 	"transactions of 100 records, records/s",
 	"small writes across three regions 60 ms apart, p50, ms",
 	"pause after the leader is killed, s",
-	"reading from a cold disk with TLS, MB/s",
 	"reading a small topic beside a busy one, cold, records/s",
 }
 
