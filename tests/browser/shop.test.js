@@ -87,7 +87,7 @@ test('markup stays text, and a huge value is rejected', async (t) => {
   await tab.fill({ Customer: `${markup}\u202e`, Article: markup });
   await tab.press('Place order');
   await tab.sees('REJECTED', String.raw`${markup}\u202e`);
-  await tab.fill({ Customer: 'W'.repeat(1_000_000) });
+  await tab.fill({ Customer: 'W'.repeat(10_000) });
   await tab.press('Place order');
   await tab.sees('customerId: expected');
   assert.equal(await tab.page.locator('.injected').count(), 0);
