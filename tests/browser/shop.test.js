@@ -92,6 +92,12 @@ test('markup stays text, and a huge value is rejected', async (t) => {
   await tab.sees('customerId: expected');
   assert.equal(await tab.page.locator('.injected').count(), 0);
   assert.equal(await tab.isTooWide(), false);
+
+  // On a busy machine, Chromium stalls on an input with a million characters, so those bypass the form.
+  const data = { customerId: 'W'.repeat(1_000_000), lines: [{ sku: 'BOOK', quantity: 1 }], paymentMethod: 'card' };
+  const response = await tab.page.request.post('v1/orders', { data, headers: { 'Idempotency-Key': 'huge' } });
+  assert.equal(response.status(), 400);
+  assert.match(await response.text(), /customerId: expected/);
 });
 
 test('the page says when the shop is gone', async (t) => {
