@@ -21,6 +21,10 @@ const (
 	maxCorrelationBytes = 256
 )
 
+// backfillPrefix starts the correlation id that the framework of version 0.8 has given to all streams of a backfill.
+// Their pending timers still pass it on. It says nothing about one key, so a story does not follow it.
+const backfillPrefix = "backfill:"
+
 // A Story is the records of all topics that have an id as their key or correlation id, and those that
 // share a correlation id with a record of that key.
 type Story struct {
@@ -201,6 +205,7 @@ func (s *Story) readStream(ctx context.Context, topic Topic, at *StoryPosition, 
 func (s *Story) follow(e *subscription.Event, at *StoryPosition, list *[]string) {
 	switch id := string(correlationOf(e)); {
 	case id == "" || id == s.ID || slices.Contains(at.Known, id) || slices.Contains(at.Late, id):
+	case strings.HasPrefix(id, backfillPrefix):
 	case len(at.Known)+len(at.Late) >= maxCorrelations || len(id) > maxCorrelationBytes || !utf8.ValidString(id):
 		at.Partial = true
 	default:
