@@ -27,12 +27,6 @@ func (o OrderPlaced) Matches(e OrderSubmitted) bool {
 		slices.EqualFunc(o.Lines, e.Lines, sameLine)
 }
 
-// IsComparedByGateway reports whether an event is a command of the gateway, whose id alone identifies it. The gateway
-// compares such commands itself, and may send one again with other data.
-func IsComparedByGateway(source, eventType string) bool {
-	return (eventType == "order.submitted" || eventType == "order.cancel") && source == Source(Gateway)
-}
-
 // OrderOf returns the order that an event concerns, whatever its key. It fits framework.On.
 func OrderOf[E interface{ order() string }](_ string, e E) string { return e.order() }
 

@@ -56,7 +56,7 @@ func (in *Input) fingerprint() *fingerprint {
 				command = jsonmembers.Of(reflect.TypeOf(in.Data))
 			}
 		}
-		if in.ID != event.ExternalID(in.Topic, in.Partition, in.Offset) && !event.IsComparedByGateway(in.Source, in.Type) {
+		if in.ID != event.ExternalID(in.Topic, in.Partition, in.Offset) {
 			f.digest = digests(layout.Digest, in.Type, data, command)
 		}
 	})

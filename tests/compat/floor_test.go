@@ -44,7 +44,7 @@ func TestUpgradeFromBelowTheFloor(t *testing.T) {
 	n.Start(1)
 	testcluster.Eventually(t, "node 1 refuses its peers", func(context.Context) error {
 		said := n.Output(1).String()
-		if testcluster.Exited(n.Process(1)) == nil || !strings.Contains(said, "upgrade all nodes to 0.7.0") {
+		if testcluster.Exited(n.Process(1)) == nil || !strings.Contains(said, "upgrade all nodes to 0.8.0") {
 			return fmt.Errorf("it has logged %s", said)
 		}
 		return nil

@@ -22,11 +22,6 @@ type Content struct {
 // ContentOf returns the content of an event. It does not refer to the record's memory.
 func ContentOf(r *record.Record) Content {
 	eventType, _ := tags.Describe(r.Headers, r.Value)
-	if source, _ := r.Header(HeaderSource); string(source) == "/services/gateway" && (eventType == "order.submitted" || eventType == "order.cancel") {
-		// The shop's gateway compares these commands itself. Up to 0.7 it then asks for a stored command's position by
-		// resending its id with other data, and would retry a conflict until its customer gives up.
-		return Content{eventType: eventType}
-	}
 	if _, binaryMode := r.Header(HeaderEventID); !binaryMode && isStructured(r) {
 		var event map[string]json.RawMessage
 		if json.Unmarshal(r.Value, &event) == nil && event["data"] != nil {

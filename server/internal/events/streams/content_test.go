@@ -38,22 +38,18 @@ func TestContentRepeats(t *testing.T) {
 	}
 }
 
-func TestCommandsOfAnOlderShopRepeatWithOtherData(t *testing.T) {
+func TestNoSourceOrTypeRepeatsWithOtherData(t *testing.T) {
 	content := func(source, eventType, value string) Content {
 		headers := []record.Header{{Key: []byte(HeaderSource), Value: []byte(source)}, {Key: []byte(headerType), Value: []byte(eventType)}}
 		return ContentOf(&record.Record{Headers: headers, Value: []byte(value)})
 	}
-	for _, test := range []struct {
-		source, eventType string
-		want              bool
-	}{
-		{"/services/gateway", "order.submitted", true},
-		{"/services/gateway", "order.cancel", true},
-		{"/services/gateway", "order.paid", false},
-		{"/me", "order.cancel", false},
-	} {
-		if got := content(test.source, test.eventType, "1").Repeats(content(test.source, test.eventType, "2"), false); got != test.want {
-			t.Errorf("%+v: got %t", test, got)
+	for _, source := range []string{"/services/gateway", "/me"} {
+		for _, eventType := range []string{"order.submitted", "order.cancel", "order.paid"} {
+			for stored, sent := range map[string]string{"1": "2", `{"total":1}`: `{"total":999}`, "text": ""} {
+				if content(source, eventType, sent).Repeats(content(source, eventType, stored), false) {
+					t.Errorf("%s of %s: %q repeats %q", eventType, source, sent, stored)
+				}
+			}
 		}
 	}
 }
