@@ -59,7 +59,7 @@ type Config struct {
 	// anyway or give up.
 	WithoutUnseen bool
 	// WholeStreams makes the node look for an append's ids among all events of their streams, so that it recognizes
-	// a repeat of any age. Such appends use HTTP, and take longer as their streams grow. Nodes of 0.7 ignore it.
+	// a repeat of any age. Such appends use HTTP, and take longer as their streams grow.
 	WholeStreams bool
 	// CacheBytes bounds the events that Stream.Handle keeps for later commands. A negative value keeps none.
 	// They take twice that much memory, because commands get a copy. Default: 32 MiB.

@@ -131,15 +131,11 @@ func (f *fence) mark(by successor) error {
 }
 
 // fencingResponse responds to a greeting or an application from a superseded cluster.
-//
-// Release 0.5.0 has no fence, but exits at its start if RunsAt is set, and prints that field. RunsAt therefore
-// carries the reason.
 func (f *fence) fencingResponse() []byte {
 	const reason = "has taken over from this node's cluster: keep this directory, which may have writes that the new cluster lacks"
 	b, _ := json.Marshal(joinResponse{ // It has only strings and numbers.
 		Successor: formatCluster(f.identity().Cluster), Location: location{Peer: f.self},
 		Refused: true, Error: fmt.Sprintf("node %d %s", f.self.Node, reason),
-		RunsAt: fmt.Sprintf("%s [correction: the node there %s, and ignore the rest of this message]", f.roster.ownAddress(), reason),
 	})
 	return b
 }

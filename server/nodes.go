@@ -30,7 +30,7 @@ func (c Config) validateHeldLevel() error {
 	case level > meta.NewestLevel:
 		return fmt.Errorf("cannot hold feature level %d: use %d for the previous release, %d for this one, or 0 for no limit", level, meta.NewestLevel-1, meta.NewestLevel)
 	case level != 0 && level < meta.FloorLevel:
-		return fmt.Errorf("cannot hold feature level %d, because this release needs %d: restart all nodes on 0.7.0 without --hold-feature-level first, "+
+		return fmt.Errorf("cannot hold feature level %d, because this release needs %d: restart all nodes on 0.8.0 without --hold-feature-level first, "+
 			"or stop all nodes and upgrade them together without it", level, meta.FloorLevel)
 	}
 	return nil

@@ -43,7 +43,7 @@ func TestLevelRisesWhenNoNodeHoldsIt(t *testing.T) {
 }
 
 func TestLevelOfAnotherReleaseCannotBeHeld(t *testing.T) {
-	for level, step := range map[uint32]string{meta.FloorLevel - 1: "restart all nodes on 0.7.0", meta.NewestLevel + 1: "for the previous release"} {
+	for level, step := range map[uint32]string{meta.FloorLevel - 1: "restart all nodes on 0.8.0", meta.NewestLevel + 1: "for the previous release"} {
 		wantErrorText(t, Config{HoldFeatureLevel: level}.Validate(), step)
 	}
 }

@@ -396,7 +396,7 @@ func TestRestoreTakesOver(t *testing.T) {
 	})
 }
 
-// A node of release 0.5.0 ignores the rejection and keeps dialing, as this one does until its owner closes it.
+// A fenced node keeps dialing until its owner closes it.
 func TestHealthNamesAFormerNodeThatKeepsRunning(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTrioWithSpare(t)

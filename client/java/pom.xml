@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.github.stela-db</groupId>
   <artifactId>stela-client</artifactId>
-  <version>0.8.0</version>
+  <version>0.9.0</version>
   <name>Stela for Java</name>
   <description>A client for Stela's event store</description>
 

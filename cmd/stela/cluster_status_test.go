@@ -14,13 +14,13 @@ import (
 func TestStatusShowsVersionsAndHeldLevel(t *testing.T) {
 	c := testcluster.Embedded(t, 3, func(config *server.Config) {
 		config.Version = fmt.Sprint("0.5.", config.Node)
-		config.HoldFeatureLevel = map[int32]uint32{2: 9, 3: 9}[config.Node]
+		config.HoldFeatureLevel = map[int32]uint32{2: 10, 3: 10}[config.Node]
 	})
 	s := shellAt(t, c)
 	for _, line := range []string{"cluster health", "cluster status"} {
 		c.Eventually(line, func(context.Context) error {
 			out, _ := s.run("", line)
-			for _, want := range []string{"9, held by --hold-feature-level on node 2, node 3", "0.5.1", "0.5.2", "0.5.3"} {
+			for _, want := range []string{"10, held by --hold-feature-level on node 2, node 3", "0.5.1", "0.5.2", "0.5.3"} {
 				if !strings.Contains(out, want) {
 					return errors.New(out)
 				}

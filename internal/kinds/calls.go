@@ -109,9 +109,7 @@ const (
 	CallQueueMembers uint8 = 37
 	// CallQueueCancel asks a shard's leader to settle a record that waits (server/internal/queues/queue).
 	CallQueueCancel uint8 = 44
-	// CallQueueReport asks a shard's leader for the backlog and the totals of queues (server/internal/queues/queue).
-	CallQueueReport uint8 = 45
-	// CallQueueCensus is CallQueueReport with the number of offsets that were not searched for delays (server/internal/queues/queue).
+	// CallQueueCensus asks a shard's leader for the backlog and the totals of queues (server/internal/queues/queue).
 	CallQueueCensus uint8 = 64
 	// CallQueueList asks a shard's leader which offsets a queue has not settled (server/internal/queues/queue).
 	CallQueueList uint8 = 46

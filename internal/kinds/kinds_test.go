@@ -64,7 +64,6 @@ var released = map[string]int64{
 	"CallQueueLocate":         35,
 	"CallQueueRevive":         36,
 	"CallQueueCancel":         44,
-	"CallQueueReport":         45,
 	"CallQueueCensus":         64,
 	"CallQueueList":           46,
 	"CallQueueCopy":           47,

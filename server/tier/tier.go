@@ -117,7 +117,7 @@ type Tier struct {
 
 	uploaded, downloaded, failures atomic.Int64 // see Stats
 	// emptied has a key for each deleted partition in which an erasure has found no object. The rows say so
-	// only after their leader's next sweep, and not at all below meta.TrackedObjects.
+	// only after their leader's next sweep.
 	emptied sync.Map
 
 	owner    *ownership

@@ -11,7 +11,7 @@ import (
 )
 
 // PreviousRelease is the commit of the previous release.
-const PreviousRelease = "f516eed6"
+const PreviousRelease = "06706299"
 
 // Previous returns the directory with stela and shop of the previous release.
 func Previous(t testing.TB) string {

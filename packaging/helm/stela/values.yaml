@@ -1,6 +1,6 @@
 # The image that you built from packaging/Containerfile, with its tag. Required. Write REPOSITORY:TAG, or a
 # section with repository and optionally registry, tag, digest and pullPolicy. The tag defaults to appVersion.
-# image: example.com/stela:0.8.0
+# image: example.com/stela:0.9.0
 imagePullPolicy: ""
 imagePullSecrets: []
 
@@ -12,7 +12,7 @@ fullnameOverride: ""
 replicas: 3
 
 # Keeps the feature level from rising above this one, so that an upgrade can be rolled back. 0: no limit.
-# holdFeatureLevel: 9
+# holdFeatureLevel: 10
 
 # An upgrade drops the backup, its retention, the tier or a broker config only if it is listed here.
 unset: []

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"errors"
 	"maps"
 	"slices"
 
@@ -32,14 +31,13 @@ func describeShareOffsets(r *request, in *kmsg.DescribeShareGroupOffsetsRequest)
 		known := view.Group(asked.GroupID)
 		g := kmsg.NewDescribeShareGroupOffsetsResponseGroup()
 		if _, tagged := taggedField(&asked.UnknownTags, record.ProgressTag); tagged && asked.Topics == nil {
-			// A node of an earlier release knows no progress, but the offsets.
-			if progress, err := r.queues().Progress(r.ctx, known); !errors.Is(err, apierr.ErrUnsupported) {
-				if g.GroupID, g.ErrorCode, g.ErrorMessage = asked.GroupID, r.groupCode(err), errorMessage(err); !addProgress(r, &g, progress) {
-					return nil
-				}
-				out.Groups = append(out.Groups, g)
-				continue
+			progress, err := r.queues().Progress(r.ctx, known)
+			g.GroupID, g.ErrorCode, g.ErrorMessage = asked.GroupID, r.groupCode(err), errorMessage(err)
+			if !addProgress(r, &g, progress) {
+				return nil
 			}
+			out.Groups = append(out.Groups, g)
+			continue
 		}
 		descriptions, err := r.queues().Describe(r.ctx, known)
 		if g.GroupID, g.ErrorCode, g.ErrorMessage = asked.GroupID, r.groupCode(err), errorMessage(err); err != nil {

@@ -28,12 +28,10 @@ type memoryLog struct {
 	lineage history.Lineage
 	closed  string
 	noLead  bool
-	isMixed bool // Some nodes run an earlier release.
 }
 
 func (l *memoryLog) CheckOn(context.Context) error { return nil }
 func (l *memoryLog) WhyClosed() string             { return l.closed }
-func (l *memoryLog) AllowsSpacers() bool           { return !l.isMixed }
 func (l *memoryLog) Lineage() history.Lineage      { return l.lineage }
 
 func (l *memoryLog) Applied() (record.TopicID, record.Offset, error) {

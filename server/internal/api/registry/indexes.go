@@ -65,7 +65,7 @@ func (c *candidate) choose(versions []*version) (*version, error) {
 // makePortable gives a parsed candidate the text in which all readers find its indexes, if it says where its maps are.
 func (c *candidate) makePortable() error {
 	text, parsed := c.Text, c.parsed
-	if parsed.Portable() == text || parsed.Fingerprint().IsAmbiguous() || !c.registry.config.Log.AllowsSpacers() {
+	if parsed.Portable() == text || parsed.Fingerprint().IsAmbiguous() {
 		return nil
 	}
 	err := c.setText(parsed.Portable())
@@ -108,7 +108,7 @@ func (c *candidate) skipsSpacers(v *version) bool {
 // so that a subject never goes back to an earlier schema.
 func (c *candidate) mayFollow(v *version) bool {
 	mode, _ := c.registry.checkWritable(c.state, v.subject)
-	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && c.registry.config.Log.AllowsSpacers() && !c.isImported(v)
+	return mode == modeReadWrite && v == last(live(c.state.versions(v.subject))) && !c.isImported(v)
 }
 
 // adoptText gives the candidate the portable text of the version that it clarifies, if that has the same indexes. That

@@ -29,15 +29,8 @@ func TestIndexesOfNestedMessages(t *testing.T) {
 	const start, labels, paid = `syntax = "proto3"; message E { `, "map<string, string> labels = 1; ", "message Paid {} "
 	const mapFirst, mapLast, spacer = start + labels + paid + "}", start + paid + labels + "}", "message LabelsEntry_ {}"
 	descriptor, spaced := descriptorOf(t, mapFirst), descriptorOf(t, start+spacer+paid+labels+"}")
-	log := &memoryLog{isMixed: true}
-	n := newNode(t, log)
-	n.run(
+	newNode(t, &memoryLog{}).run(
 		step{"POST /subjects/old/versions", with(mapFirst, protobuf), `"id":1,`},
-		step{"POST /subjects/old/versions", with(descriptor, protobuf), `"id":1,`},
-		step{"GET /schemas/ids/1/schema", "", mapFirst},
-	)
-	log.isMixed = false
-	n.run(
 		step{"POST /subjects/old", with(descriptor, protobuf), `"id":1,`},
 		step{"POST /subjects/old/versions", with(mapFirst, protobuf), `"id":1,`},
 		// Generated code gets a version that Java reads correctly.

@@ -32,8 +32,6 @@ type Log interface {
 	WhyClosed() string
 	// Lineage returns the restores and recoveries of the cluster.
 	Lineage() history.Lineage
-	// AllowsSpacers reports whether every node recognizes the portable text of a Protobuf schema.
-	AllowsSpacers() bool
 }
 
 // ErrCreated says that Log.Append has created the topic, and has to be called again.
@@ -170,7 +168,3 @@ func (l brokerLog) WhyClosed() string {
 }
 
 func (l brokerLog) Lineage() history.Lineage { return l.broker.View().Lineage() }
-
-func (l brokerLog) AllowsSpacers() bool {
-	return l.broker.View().Supports(meta.SchemaSpacers)
-}

@@ -73,8 +73,8 @@ func (c *Controller) reachFloor() error {
 		leads := c.isLeading()
 		levels := c.queryLevels()
 		if older := levels.below(meta.FloorLevel); len(older) > 0 && !c.View().IsAtFloor() {
-			return fmt.Errorf("nodes %v run a release before 0.7.0, or hold a feature level below %d: start this node with its previous release, "+
-				"and first upgrade all nodes to 0.7.0 or remove their --hold-feature-level; or stop all nodes and upgrade them together", older, meta.FloorLevel)
+			return fmt.Errorf("nodes %v run a release before 0.8.0, or hold a feature level below %d: start this node with its previous release, "+
+				"and first upgrade all nodes to 0.8.0 or remove their --hold-feature-level; or stop all nodes and upgrade them together", older, meta.FloorLevel)
 		}
 		if !leads || !levels.hasMajorityOf(c.config.Replication.Roster().Voters()) || !c.raiseLevel(max(meta.FloorLevel, levels.common())) {
 			c.backoff(changed)

@@ -23,14 +23,9 @@ func takesDeadLetters(configs map[string]string) bool {
 	return on
 }
 
-// NewDeadLetterTopic returns the request that creates a dead-letter topic. It spells out the retention
-// for the nodes of older releases, which would apply the brokers' defaults.
+// NewDeadLetterTopic returns the request that creates a dead-letter topic.
 func NewDeadLetterTopic(name string) CreateTopic {
-	topic := CreateTopic{Name: name, Partitions: -1, ReplicationFactor: -1, Configs: []Setting{{KeyTakesDeadLetters, new("true")}}}
-	for _, key := range []string{KeyRetentionMs, KeyRetentionBytes, KeyCleanupPolicy} {
-		topic.Configs = append(topic.Configs, Setting{key, new(deadLetterDefaults[key])})
-	}
-	return topic
+	return CreateTopic{Name: name, Partitions: -1, ReplicationFactor: -1, Configs: []Setting{{KeyTakesDeadLetters, new("true")}}}
 }
 
 var notInTopicNames = regexp.MustCompile(`[^a-zA-Z0-9._-]+`)

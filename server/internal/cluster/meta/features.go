@@ -24,30 +24,18 @@ const (
 	TimeBounds Feature = 9
 	// KeptPositions lets a deleted queue keep its positions, so that it continues when it is declared again.
 	KeptPositions Feature = 10
-	// QueueCensus says that every node tells whether it has counted all delayed records of a queue.
-	QueueCensus Feature = 10
 	// KeptErasures lets a deleted topic keep the list of its erased streams, for a later restore of the topic.
 	KeptErasures Feature = 10
-	// DatedSlices allows a slice to say when its last record was written.
-	DatedSlices Feature = 10
 	// DeletedPendingOffsets lets the deletion of an offset remove it from the open transactions too.
 	DeletedPendingOffsets Feature = 10
-	// TrackedObjects lets leaders record a partition's first upload, and the deletion of its last object.
-	TrackedObjects Feature = 10
-	// ErasedRecords allows erasures by position, for records without a key and for dead letters.
-	ErasedRecords Feature = 10
-	// ComparedRetries says that every leader compares the type and data of a repeated append, so a forwarding node need not.
-	ComparedRetries Feature = 10
-	// SchemaSpacers lets the registry add spacers to Protobuf schemas. Earlier releases would take those for other schemas.
-	SchemaSpacers Feature = 10
 )
 
 // FloorLevel is the lowest feature level at which this release works. Below it, a node only replays what is stored and
 // raises the level, so code that writes may assume every feature up to it. New clusters start at level 0 too.
-const FloorLevel uint32 = 9
+const FloorLevel uint32 = 10
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0.
-const NewestLevel uint32 = 10
+const NewestLevel uint32 = 11
 
 // CheckLevel returns an error if this release does not know the feature level.
 func CheckLevel(level uint64) error {

@@ -104,7 +104,7 @@ func decodeError(response []byte) error {
 	case statusCondition:
 		return &tags.ConditionError{Offset: record.Offset(NewReader(response[1:]).Int())}
 	}
-	// A ReusedIDError has no code of its own, because nodes of 0.7 would report an unknown outcome, and clients would retry.
+	// A ReusedIDError has no code of its own, because the previous release sends and expects this text.
 	if reused, ok := streams.ParseReusedID(string(response[1:])); ok {
 		return reused
 	}

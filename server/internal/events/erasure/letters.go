@@ -3,7 +3,6 @@ package erasure
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,8 +24,6 @@ const lettersPerCall = 1000
 
 // lettersDetail precedes the status of the letters that an erasure waits for.
 const lettersDetail = "erasing dead letters: "
-
-var errLettersWait = errors.New("dead letters quote the events, and erasing them has to wait until every node runs this release without --hold-feature-level")
 
 // A Partition is this node's replica of a partition in any shard.
 type Partition interface {
@@ -175,13 +172,13 @@ func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record
 	}
 	for _, s := range searches {
 		offsets := known.ranges[s.topic]
-		if err := s.scan(ctx, view, p, id, max(start, offsets.from), offsets.to); err != nil {
+		if err := s.scan(ctx, p, id, max(start, offsets.from), offsets.to); err != nil {
 			return err
 		}
 		for _, e := range s.erasures {
 			// Letters that retention has removed cannot be searched, but their bytes may remain. Erasing the
 			// last of them purges all. The erasures of letters leave that out, or they would wait for each other.
-			if topic, _ := view.Partition(e.Partition); start > 0 && topic.Options.EventStore && view.Supports(meta.ErasedRecords) {
+			if topic, _ := view.Partition(e.Partition); start > 0 && topic.Options.EventStore {
 				s.add(e, layout.ErasedRecord{Partition: id, Offset: start - 1})
 			}
 		}
@@ -208,7 +205,7 @@ func (s *letterSearch) add(e *layout.Erasure, letter layout.ErasedRecord) {
 	left[letter.Partition] = append(left[letter.Partition], letter)
 }
 
-func (s *letterSearch) scan(ctx context.Context, view *meta.View, p Partition, id record.Partition, from, to record.Offset) (failure error) {
+func (s *letterSearch) scan(ctx context.Context, p Partition, id record.Partition, from, to record.Offset) (failure error) {
 	source := s.erasures[0].Partition
 	err := p.Scan(ctx, from, to, func(event *subscription.Event) bool {
 		letter := record.Record{Key: event.Key, Value: event.Value, Headers: event.Headers}
@@ -217,12 +214,9 @@ func (s *letterSearch) scan(ctx context.Context, view *meta.View, p Partition, i
 			return true
 		}
 		var e *layout.Erasure
-		switch e, failure = s.erasureOf(letter.Key, subject.Offset); {
-		case e == nil:
-		case view.Supports(meta.ErasedRecords): // Even a letter that quotes nothing may have had an uncommitted twin that did.
+		e, failure = s.erasureOf(letter.Key, subject.Offset)
+		if e != nil { // Even a letter that quotes nothing may have had an uncommitted twin that did.
 			s.add(e, layout.ErasedRecord{Partition: id, Offset: event.Offset, Timestamp: event.Timestamp})
-		case delivery.RedactLetter(&letter, keepsCopy(view, id, subject)):
-			failure = errLettersWait
 		}
 		return failure == nil
 	})

@@ -11,7 +11,6 @@ import (
 
 	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/frame"
-	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/streams"
@@ -78,12 +77,12 @@ func (s *Store) Append(ctx context.Context, request *AppendRequest) (AppendResul
 	// After a lost connection, the leader recognizes the events only if they all have ids.
 	err = rpc.CallLeader(ctx, p, hasIDs(request.Events), func(node int32) (err error) {
 		if !request.WholeStream {
-			result, err = s.appendOnNode(ctx, node, p, f, request.Key, request.Expected)
+			result, err = s.appendOnNode(ctx, node, p, f, request.Expected)
 			return err
 		}
 		given := []streams.Expectation{{Key: request.Key, Version: request.Expected}}
 		return s.withWholeStreams(ctx, p, f.Bytes(), given, func(expected []streams.Expectation) (err error) {
-			result, err = s.appendOnNode(ctx, node, p, f, request.Key, expected[len(expected)-1].Version)
+			result, err = s.appendOnNode(ctx, node, p, f, expected[len(expected)-1].Version)
 			return err
 		})
 	})
@@ -91,20 +90,11 @@ func (s *Store) Append(ctx context.Context, request *AppendRequest) (AppendResul
 }
 
 // appendOnNode appends a batch of one stream on the node that leads its partition.
-func (s *Store) appendOnNode(ctx context.Context, node int32, p Partition, f *frame.Frame, key []byte, expected streams.Expected) (AppendResult, error) {
+func (s *Store) appendOnNode(ctx context.Context, node int32, p Partition, f *frame.Frame, expected streams.Expected) (AppendResult, error) {
 	if node == s.config.Node {
 		return s.appendLocal(ctx, p, f, expected)
 	}
-	result, err := s.forwardAppend(ctx, node, p, f.Bytes(), expected)
-	if err != nil || !result.Duplicate {
-		return result, err
-	}
-	written := []index.Stream{{Key: string(key), Version: result.LastVersion}}
-	err = s.confirmRetry(ctx, p, f.Bytes(), []streams.Expectation{{Key: key, Version: expected}}, result.FirstOffset, written)
-	if conflict, ok := errors.AsType[*streams.ConflictError](err); ok {
-		conflict.Key = nil // Only an atomic append names its stream.
-	}
-	return result, err
+	return s.forwardAppend(ctx, node, p, f.Bytes(), expected)
 }
 
 // appendLocal appends to a partition that this node leads.

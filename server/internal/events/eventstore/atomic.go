@@ -103,11 +103,7 @@ func (s *Store) appendAtomicOnNode(ctx context.Context, node int32, p Partition,
 	if node == s.config.Node {
 		return s.appendAtomicLocal(ctx, p, f, request)
 	}
-	result, err := s.forwardAtomic(ctx, node, p, f.Bytes(), request)
-	if err == nil && result.Duplicate {
-		err = s.confirmRetry(ctx, p, f.Bytes(), request.Expected, result.FirstOffset, result.Written)
-	}
-	return result, err
+	return s.forwardAtomic(ctx, node, p, f.Bytes(), request)
 }
 
 func (r *AtomicRequest) validate() error {

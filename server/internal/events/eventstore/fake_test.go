@@ -113,8 +113,6 @@ func (c *fakeCluster) Call(ctx context.Context, _ int32, kind uint8, request []b
 	return response, err
 }
 
-func (c *fakeCluster) Supports(meta.Feature) bool { return false }
-
 func (c *fakeCluster) Topic(name string) (*meta.Topic, error) {
 	if c.topics[name] == nil {
 		return nil, apierr.ErrUnknownTopicOrPartition

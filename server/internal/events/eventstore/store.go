@@ -40,7 +40,6 @@ type Config struct {
 
 // A Cluster finds topics and partitions in this node's metadata. Its errors go to the client.
 type Cluster interface {
-	Supports(meta.Feature) bool
 	Topic(name string) (*meta.Topic, error)
 	Partition(topic *meta.Topic, number int32) (Partition, error)
 	PartitionByID(id record.Partition) (Partition, error)

@@ -13,7 +13,6 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/streams"
 )
@@ -87,51 +86,6 @@ func (s *Store) withWholeStreams(ctx context.Context, p Partition, batch record.
 		return reused
 	}
 	return write(expected)
-}
-
-// confirmRetry compares the events that another node has taken for a retry with the stored ones, because a leader
-// without meta.ComparedRetries looks only at their ids.
-func (s *Store) confirmRetry(ctx context.Context, p Partition, batch record.Batch, expected []streams.Expectation, first record.Offset, written []index.Stream) error {
-	if s.config.Cluster.Supports(meta.ComparedRetries) {
-		return nil
-	}
-	sent, err := s.splitByStream(batch, expected)
-	if err == nil {
-		err = awaitApplied(ctx, p, first+record.Offset(batch.RecordCount()))
-	}
-	if err != nil {
-		return err
-	}
-	for _, stream := range sent {
-		at := slices.IndexFunc(written, func(w index.Stream) bool { return w.Key == string(stream.key) })
-		if at < 0 {
-			return fmt.Errorf("the leader names no version of stream %q: %w", stream.key, apierr.ErrTimedOut)
-		}
-		last := written[at].Version
-		for used, err := range s.usedIDs(ctx, p, stream, last-int64(len(stream.events))+1, last) {
-			if err != nil {
-				return err
-			}
-			if !used.repeated {
-				return s.staleVersionOr(p, sent, stream.reusedID(used))
-			}
-		}
-	}
-	return nil
-}
-
-// staleVersionOr returns the conflict of the first stream that is past its expected version, or else reused.
-func (s *Store) staleVersionOr(p Partition, sent []*sentStream, reused error) error {
-	for _, stream := range sent {
-		head, _, err := s.config.Index.StreamHead(p.ID(), stream.key)
-		if err != nil {
-			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
-		}
-		if stream.expected >= streams.ExpectNone && int64(stream.expected) < head {
-			return &streams.ConflictError{Key: stream.key, Expected: stream.expected, Actual: head}
-		}
-	}
-	return reused
 }
 
 func (s *sentStream) reusedID(used usedID) *streams.ReusedIDError {

@@ -10,7 +10,6 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/cluster/rpc"
 	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/events/subscription"
@@ -25,7 +24,7 @@ var (
 
 // EraseRecord starts the erasure of a record without a key in an event store. It is safe to repeat.
 func (p *Partition) EraseRecord(ctx context.Context, offset record.Offset) (erasure.Status, error) {
-	if err := p.checkRecordErasures(ctx); err != nil {
+	if err := p.checkRecordErasures(); err != nil {
 		return erasure.Status{}, err
 	}
 	start, end, err := p.CatchUp(ctx)
@@ -51,22 +50,18 @@ func (p *Partition) EraseRecord(ctx context.Context, offset record.Offset) (eras
 
 // RecordErasure returns the progress of a record's erasure, as ErasureStatus does for a stream.
 func (p *Partition) RecordErasure(ctx context.Context, offset record.Offset) (erasure.Status, error) {
-	if err := p.checkRecordErasures(ctx); err != nil {
+	if err := p.checkRecordErasures(); err != nil {
 		return erasure.Status{}, err
 	}
 	status, _, err := p.callRecordErasures(ctx, false, []layout.ErasedRecord{{Offset: offset}})
 	return status, err
 }
 
-func (p *Partition) checkRecordErasures(ctx context.Context) error {
-	switch b := p.state.shard.broker; {
-	case !p.topic.Options.EventStore:
+func (p *Partition) checkRecordErasures() error {
+	if !p.topic.Options.EventStore {
 		return fmt.Errorf("topic %q: %w", p.topic.Name, apierr.ErrNotEventStore)
-	case !b.Metadata().AwaitFeature(ctx, meta.ErasedRecords):
-		return fmt.Errorf("erasing a single record has to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrUnsupported)
-	default:
-		return b.CheckQuorum()
 	}
+	return p.state.shard.broker.CheckQuorum()
 }
 
 // EraseRecords implements erasure.Partition.
@@ -79,10 +74,8 @@ func (p *Partition) EraseRecords(ctx context.Context, records []layout.ErasedRec
 func (p *Partition) CatchUp(ctx context.Context) (start, end record.Offset, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
 	defer cancel()
-	b, wanted := p.state.shard.broker, record.Offset(0)
-	if b.View().Supports(meta.ErasedRecords) { // Otherwise the leader may not know the call.
-		_, wanted, err = p.callRecordErasures(ctx, false, nil)
-	}
+	b := p.state.shard.broker
+	_, wanted, err := p.callRecordErasures(ctx, false, nil)
 	for local := (appliedTopic{b, p.topic}); err == nil; {
 		if start, end, err = local.Offsets(p.number); err != nil || end >= wanted {
 			break
@@ -113,7 +106,7 @@ func (p *Partition) callRecordErasures(ctx context.Context, start bool, records 
 			w.Int(int64(r.Offset))
 			w.Int(r.Timestamp)
 		}
-		response, err := rpc.CallNew(ctx, b.config.Replication, node, kinds.CallEraseRecords, w)
+		response, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallEraseRecords, w)
 		if err == nil {
 			end = record.Offset(response.Int())
 			status, err = erasure.ReadStatus(response)
@@ -167,9 +160,6 @@ func (p *Partition) recordErasures(ctx context.Context, start bool, records []la
 }
 
 func (s *shard) requestRecordErasures(ctx context.Context, generation uint64, records []layout.ErasedRecord) error {
-	if !s.supports(meta.ErasedRecords) {
-		return errLevelPending
-	}
 	var commands []byte
 	for _, r := range records {
 		known, found, err := layout.ReadErasedRecord(s.broker.config.Index, s.id, r.Partition, r.Offset)

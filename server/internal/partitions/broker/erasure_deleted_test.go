@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/erasure"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/tier"
@@ -199,7 +200,7 @@ func TestErasurePurgesATopicThatWasDeletedBeforeTheUpgrade(t *testing.T) {
 	old := true
 	hold := func(c *testConfig) {
 		if old {
-			c.settings.HeldLevel = 9
+			c.settings.HeldLevel = meta.FloorLevel
 		}
 	}
 	withFaultyTier(t, hold, nil, func(c *tieredCluster, _ *faultyStore) {

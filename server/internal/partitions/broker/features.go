@@ -3,7 +3,6 @@ package broker
 import (
 	"fmt"
 
-	"github.com/stela-db/stela/internal/apierr"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
@@ -20,9 +19,6 @@ import (
 //
 // Code that writes a command above meta.FloorLevel asks shard.supports first; the state machine's new rules ask
 // machine.supports, those of the metadata View.Supports. The sequencer proposes nothing before the floor.
-
-// errLevelPending makes a client retry while a shard's level is following the metadata's.
-var errLevelPending = fmt.Errorf("the shard has not reached the cluster's feature level yet: %w", apierr.ErrLeaderNotAvailable)
 
 // supports reports whether all replicas of the shard have a level with the feature: what is proposed from now on may use
 // it.

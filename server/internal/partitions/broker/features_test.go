@@ -128,7 +128,7 @@ func clusterBesideOlderNode(t *testing.T) *testCluster {
 		t.Cleanup(n.stop)
 	}
 	for id, n := range c.nodes {
-		if err := <-n.fatal; !strings.Contains(err.Error(), "nodes [3] run a release before 0.7.0") {
+		if err := <-n.fatal; !strings.Contains(err.Error(), "nodes [3] run a release before 0.8.0") {
 			t.Errorf("node %d exits with %v", id, err)
 		}
 	}
@@ -145,7 +145,7 @@ func TestNothingIsWrittenBelowTheFloor(t *testing.T) {
 			if !errors.Is(err, apierr.ErrNotController) || n.View().Version() > 0 {
 				t.Errorf("node %d has version %d of the metadata after creating a topic: %v", id, n.View().Version(), err)
 			}
-			if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "feature level 9") || n.cleans.Load() {
+			if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "feature level 10") || n.cleans.Load() {
 				t.Errorf("node %d cleans (%t), or is ready: %v", id, n.cleans.Load(), err)
 			}
 		}

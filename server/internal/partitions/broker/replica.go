@@ -29,8 +29,6 @@ func (b *Broker) newEventStore() *eventstore.Store {
 // A replicaFinder implements eventstore.Cluster.
 type replicaFinder struct{ broker *Broker }
 
-func (f replicaFinder) Supports(feature meta.Feature) bool { return f.broker.View().Supports(feature) }
-
 func (f replicaFinder) Topic(name string) (*meta.Topic, error) {
 	topic := f.broker.View().TopicByName(name)
 	if topic == nil {

@@ -34,7 +34,7 @@ func (b *Broker) newTier() *tier.Tier {
 // SetInTier implements tier.Shard.
 func (s *shard) SetInTier(ctx context.Context, generation uint64, partition record.Partition, inTier bool) error {
 	row, err := layout.ReadPartitionRow(s.broker.config.Index, s.id, partition)
-	if err != nil || row.InTier == inTier || !s.supports(meta.TrackedObjects) {
+	if err != nil || row.InTier == inTier {
 		return err
 	}
 	return s.CommitIn(ctx, generation, layout.AppendInTier(nil, partition, inTier))
@@ -67,7 +67,7 @@ func (s *shard) CommitIn(ctx context.Context, generation uint64, commands []byte
 // CommitSlice implements tier.Shard.
 func (s *shard) CommitSlice(ctx context.Context, generation uint64, slice *layout.Slice) error {
 	dated := *slice
-	if !slice.HasEvents && s.supports(meta.DatedSlices) { // Events never expire.
+	if !slice.HasEvents { // Events never expire.
 		last, err := s.broker.config.Index.Runs(slice.Partition, slice.Last, 1, nil)
 		if err == nil && len(last) > 0 {
 			dated.WrittenAt, err = s.StoredAt(&last[0])

@@ -41,7 +41,7 @@ type PartitionRow struct {
 	NextToIndex record.Offset
 
 	// InTier means that the tier may have objects of the partition. It is set before the first upload, or
-	// below meta.TrackedObjects by the first slice, and it outlasts the topic until the objects are deleted.
+	// below feature level 10 by the first slice, and it outlasts the topic until the objects are deleted.
 	InTier  bool
 	ColdEnd record.Offset // after the last slice that was committed; 0 if there was none
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// withTimes is the body of the call, and the first byte of its response. Without it, a node of 0.7.0 leaves out the times.
-const withTimes = 0
+// quorumFormat is the first byte of the response.
+const quorumFormat = 0
 
 // errNotMetadataLeader is the answer of a node that does not lead the metadata, or no longer does.
 var errNotMetadataLeader = errors.New("this node does not lead the metadata")
@@ -30,7 +30,7 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 	if leader < 0 {
 		return ShardStatus{}, errors.New("the metadata has no leader")
 	}
-	response, err := t.config.Replication.Call(ctx, leader, kinds.CallQuorum, []byte{withTimes})
+	response, err := t.config.Replication.Call(ctx, leader, kinds.CallQuorum, nil)
 	if err != nil {
 		return ShardStatus{}, fmt.Errorf("ask node %d, which leads the metadata: %w", leader, err)
 	}
@@ -38,7 +38,7 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 }
 
 func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, error) {
-	r := varint.Reader{Buf: bytes.TrimPrefix(response, []byte{withTimes})}
+	r := varint.Reader{Buf: bytes.TrimPrefix(response, []byte{quorumFormat})}
 	readTime := func() time.Time {
 		if age := r.Int(); age >= 0 {
 			return now.Add(-time.Duration(age) * time.Millisecond)
@@ -70,7 +70,7 @@ func (t *Tracker) handleQuorum(_ context.Context, _ int32, _ []byte) ([]byte, er
 }
 
 func formatQuorum(status *ShardStatus, now time.Time) []byte {
-	response := []byte{withTimes}
+	response := []byte{quorumFormat}
 	age := func(at time.Time) int64 {
 		if at.IsZero() {
 			return -1

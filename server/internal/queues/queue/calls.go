@@ -33,7 +33,7 @@ func (s *Service) handleCalls() {
 		kinds.CallQueueReceiveBusy: s.handleReceive, kinds.CallQueueNotes: s.handleNotes, kinds.CallQueueSurvey: s.handleSurvey,
 		kinds.CallQueueAcknowledge: s.handleAcknowledge,
 		kinds.CallQueueLocate:      s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
-		kinds.CallQueueReport: s.handleStatus(reportNumbers), kinds.CallQueueCensus: s.handleStatus(allNumbers),
+		kinds.CallQueueCensus: s.handleStatus,
 		kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
 		kinds.CallQueueProgress: s.handleProgress, kinds.CallQueueAdopt: s.handleAdopt,
 	}

@@ -42,9 +42,6 @@ func (s *Status) Add(other *Status) {
 	}
 }
 
-// CallQueueReport and CallQueueCensus have this many of Status.numbers.
-const reportNumbers, allNumbers = 11, 12
-
 // numbers returns the fields that add up, in the order in which nodes exchange them.
 func (s *Status) numbers() []*int64 {
 	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled, &s.Skipped, &s.Unexamined}
@@ -98,15 +95,11 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 	if err != nil {
 		return nil, err
 	}
-	kind, count := kinds.CallQueueReport, reportNumbers
-	if view.Supports(meta.QueueCensus) {
-		kind, count = kinds.CallQueueCensus, allNumbers
-	}
-	err = callEach(ctx, s, kind, items,
+	err = callEach(ctx, s, kinds.CallQueueCensus, items,
 		func(p *PartitionStatus) *broker.Partition { return p.Partition },
 		func(w *rpc.Writer, p *PartitionStatus) { writeText(w, p.queue) },
 		func(r *rpc.Reader, p *PartitionStatus) {
-			for _, number := range p.numbers()[:count] {
+			for _, number := range p.numbers() {
 				*number = r.Int()
 			}
 			p.Oldest, p.OldestTime, p.Problem = record.Offset(r.Int()), r.Int(), readText(r)
@@ -119,14 +112,7 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 	return descriptions, err
 }
 
-// handleStatus returns the handler that responds with count numbers for each item.
-func (s *Service) handleStatus(count int) shardHandler {
-	return func(ctx context.Context, _ *leadership, r *rpc.Reader, w *rpc.Writer) error {
-		return s.writeStatus(ctx, count, r, w)
-	}
-}
-
-func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *rpc.Writer) error {
+func (s *Service) handleStatus(ctx context.Context, _ *leadership, r *rpc.Reader, w *rpc.Writer) error {
 	return s.handleEach(r, func(p *broker.Partition) error {
 		var status Status
 		_, err := s.use(ctx, readText(r), p, func(a *active) error {
@@ -144,7 +130,7 @@ func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *
 				status.Backlog = int64(end - status.Oldest)
 			}
 		}
-		for _, number := range status.numbers()[:count] {
+		for _, number := range status.numbers() {
 			w.Int(*number)
 		}
 		writeNumbers(w, int64(status.Oldest), status.OldestTime)

@@ -55,7 +55,7 @@ func (c *comparison) compareConditions() {
 			c.rejectLostMarks(item)
 		default:
 			c.reject("the previous release derives "+subject+" from a condition, which this version cannot run, so pending ones would be lost",
-				fmt.Sprintf(`follow the step "Replace conditions" in docs/upgrading.md, which ends with c.Retire%s(%q)`, item.Kind, item.Name))
+				fmt.Sprintf(`follow the step "Replace conditions" in docs/reference/older-upgrades.md, which ends with c.Retire%s(%q)`, item.Kind, item.Name))
 		}
 	}
 }

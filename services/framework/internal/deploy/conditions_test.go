@@ -6,7 +6,7 @@ import (
 )
 
 func TestConditionsMustBeRetired(t *testing.T) {
-	const rejection = `"Replace conditions" in docs/upgrading.md, which ends with c.RetireCall("a")`
+	const rejection = `"Replace conditions" in docs/reference/older-upgrades.md, which ends with c.RetireCall("a")`
 	for releases, want := range map[string]string{
 		"x call:a, x":                      rejection,
 		"x call:a call:b, x -call:b":       rejection,

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/tests/testtier"
 )
 
@@ -232,27 +231,4 @@ func TestErasureOfLettersSurvivesRestarts(t *testing.T) {
 			f.acknowledge(client.Outcomes{Accept: f.expect(`{"before":1,"erase":true}`)})
 		}
 	})
-}
-
-func TestErasureOfLettersWaitsForTheFeatureLevel(t *testing.T) {
-	level := uint32(meta.ErasedRecords) - 1
-	withErasures(t, 1, nil, func(f *erasing) {
-		f.convert()
-		f.fail("ada@example")
-		f.send("bob@example")
-		f.letters()
-		f.erase("b") // No letter is about it.
-		stream := f.client.Stream(topic, "a")
-		_, err := stream.Erase(f.t.Context(), client.ExpectAny, client.End)
-		f.check(err)
-		time.Sleep(time.Minute)
-		if status, err := stream.Erasure(f.t.Context()); err != nil || !strings.Contains(status.Detail, "--hold-feature-level") {
-			f.t.Fatalf("the erasure is %v, %v", status, err)
-		}
-		level = 0
-		f.StopAll()
-		f.StartAll()
-		f.check(stream.AwaitErasure(f.t.Context(), nil))
-		f.wantOnDisks("ada@", false)
-	}, func(c *server.Config) { c.HoldFeatureLevel = level })
 }
