@@ -55,11 +55,27 @@ func UnixLines(b []byte) []byte {
 	return bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
 }
 
-// ReadFile returns the text of a file as UTF-8 with LF line endings.
+// maxFileBytes is far above any config, secret or bundle of certificates. A path may name a dump or a device by mistake.
+const maxFileBytes = 16 << 20
+
+// ReadFile returns the text of a file as Read does.
 func ReadFile(name string) ([]byte, error) {
-	b, err := os.ReadFile(name)
+	file, err := os.Open(name)
 	if err != nil {
 		return nil, err
+	}
+	defer file.Close()
+	return Read(name, file)
+}
+
+// Read returns a text of up to 16 MiB as UTF-8 with LF line endings. The name is for errors.
+func Read(name string, r io.Reader) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(r, maxFileBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(b) > maxFileBytes {
+		return nil, fmt.Errorf("%s is larger than %d MiB; check that it is the right file", name, maxFileBytes>>20)
 	}
 	if b, err = Decode(b); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

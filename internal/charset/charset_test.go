@@ -87,6 +87,9 @@ func TestReadFile(t *testing.T) {
 	if _, err := read("\xe9"); !errors.Is(err, ErrNotUTF8) || !strings.HasPrefix(err.Error(), name+": ") {
 		t.Errorf("got %v", err)
 	}
+	if _, err := ReadFile("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 16 MiB") {
+		t.Errorf("a file without an end: %v", err)
+	}
 }
 
 func TestErrorNamesTheLine(t *testing.T) {

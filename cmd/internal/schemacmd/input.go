@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -19,9 +17,6 @@ import (
 )
 
 const avro = "AVRO"
-
-// maxFileBytes is above the registry's own limit, whose error names it.
-const maxFileBytes = 16 << 20
 
 // types has the registry's names by the values of --type and by the extensions of files.
 var types = map[string]string{
@@ -56,10 +51,11 @@ func (c *input) read(ctx context.Context, file string) (*version, error) {
 	case v.Type == "":
 		return nil, command.Usagef("the name %q does not tell the schema's type; add --type avro, protobuf or json", file)
 	}
-	var err error
-	if v.Schema, err = c.readText(file); err != nil {
+	text, err := c.readText(file)
+	if err != nil {
 		return nil, fmt.Errorf("read the schema: %w", err)
 	}
+	v.Schema = string(text)
 	if isRequestBody(v.Schema) {
 		return nil, fmt.Errorf("%s holds a request for the registry's API; give only the text of its member \"schema\", which 'jq -r .schema' prints", file)
 	}
@@ -83,27 +79,11 @@ func (c *input) read(ctx context.Context, file string) (*version, error) {
 	return v, nil
 }
 
-func (c *input) readText(name string) (string, error) {
-	source := c.In
-	if name != "-" {
-		file, err := os.Open(name)
-		if err != nil {
-			return "", err
-		}
-		defer file.Close()
-		source = file
+func (c *input) readText(name string) ([]byte, error) {
+	if name == "-" {
+		return charset.Read("standard input", c.In)
 	}
-	text, err := io.ReadAll(io.LimitReader(source, maxFileBytes+1))
-	if err != nil {
-		return "", err
-	}
-	if len(text) > maxFileBytes {
-		return "", fmt.Errorf("%s is larger than %d MiB; name the file of one schema", name, maxFileBytes>>20)
-	}
-	if text, err = charset.Decode(text); err != nil {
-		return "", fmt.Errorf("%s: %w", name, err)
-	}
-	return string(text), nil
+	return charset.ReadFile(name)
 }
 
 // isAvro recognizes an Avro schema in a .json file by a type that JSON Schema does not have.
