@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/shell"
 	"github.com/stela-db/stela/log"
 )
 
@@ -95,7 +96,7 @@ func CheckNotSettingAside(fs log.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("%w only in part: finish that with 'stela recover --data %s --set-aside'", ErrSetAside, dir)
+	return fmt.Errorf("%w only in part: finish that with 'stela recover --data %s --set-aside'", ErrSetAside, shell.Argument(dir))
 }
 
 // CheckMayFound returns an error if a node whose data was set aside has not joined a cluster since.

@@ -73,7 +73,7 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 	s.expect(1, "", restore+" --tier "+t.TempDir(), "--repair-from OLD_TIER")
 	s.expect(1, "", "backup verify "+copies+" --repair-from "+t.TempDir(), "repaired 0", "the tier has no intact")
 	s.expect(0, "", "backup verify "+copies+" --repair-from "+cold, "repaired 1", "works")
-	s.expect(0, "", "restore --from "+copies+" --data "+t.TempDir()+" --tier "+cold+"&2", "--tier '"+cold+"&2'")
+	s.expect(0, "", "restore --from "+copies+" --data "+t.TempDir()+" --tier "+cold+"&2", `--tier "`+cold+`&2"`)
 	must(os.RemoveAll(cold))
 	s.expect(0, "", restore+" --tier "+cold, "--tier "+cold)
 	c.StartAll()

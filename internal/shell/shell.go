@@ -13,5 +13,6 @@ func Argument(text string) string {
 	if plainArgument.MatchString(text) {
 		return text
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`").Replace(text) + `"`
+	// An interactive shell expands "!" inside double quotes, and keeps a backslash before it.
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "$", `\$`, "`", "\\`", "!", `"\!"`).Replace(text) + `"`
 }

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/shell"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -134,7 +134,7 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("size", backups.Bytes(r.Bytes))
 	flags := ""
 	if config.Tier.Store != nil {
-		flags = " --tier " + shellWord(config.Tier.Location)
+		flags = " --tier " + shell.Argument(config.Tier.Location)
 		t.Add("in the tier", backups.Bytes(r.ColdBytes))
 	}
 	t.Add("later erasures", r.LaterErasures)
@@ -161,14 +161,14 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	if os.Geteuid() == 0 {
 		t.Add("owner", "root; if the node runs as another user, first run 'chown -R USER:' on the data directory, and on the tier if it is a directory")
 	}
-	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), flags))
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shell.Argument(r.Data), flags))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
 		t.Add("in a drill", "keep the old backup, and give this node another --backup location or none")
 		t.Add("otherwise", "the old backup expires if the new cluster backs up to its location; if not, it keeps erased data, so delete it once you no longer need its restore points")
 	}
 	for _, chain := range r.OldChains {
-		t.Add("to delete it", "stela backup forget "+shellWord(backups.WithChain(request.Location, chain))+" --delete")
+		t.Add("to delete it", "stela backup forget "+shell.Argument(backups.WithChain(request.Location, chain))+" --delete")
 	}
 	return g.Print(r, t)
 }
@@ -187,14 +187,6 @@ func describeAccess(restored *server.Restored, withRevoked bool) string {
 		text += "; --with-revoked leaves out the changes below"
 	}
 	return text
-}
-
-// shellWord quotes a text that a shell would split or expand, such as a URL with parameters.
-func shellWord(text string) string {
-	if !strings.ContainsAny(text, " \t\n&?*;|<>()[]{}$!`'\"\\") {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // EmptyAt is the error for an --at that may have come from a variable that is not set.

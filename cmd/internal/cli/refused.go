@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/shell"
 )
 
 // explainRefusal says what to do when a node refused a connection, a login or a request for reasons of security. Often that depends
@@ -47,7 +48,7 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 	case user == "" && (errors.Is(err, kerr.SaslAuthenticationFailed) || status != nil && strings.Contains(status.Detail, invalid)):
 		return command.WithHint(err, wrongToken)
 	case errors.Is(err, kerr.SaslAuthenticationFailed), status != nil && status.Status == http.StatusUnauthorized && user != "":
-		return command.WithHint(err, "check --user and its password, which an administrator can change with 'stela user set %s'", user)
+		return command.WithHint(err, "check --user and its password, which an administrator can change with 'stela user set %s'", shell.Argument(user))
 	case status != nil && status.Status == http.StatusUnauthorized:
 		return command.WithHint(err, needsLogin)
 	case status != nil && status.Kind == "stale-access-rules":

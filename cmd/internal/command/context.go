@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/commandline"
+	"github.com/stela-db/stela/internal/shell"
 )
 
 // A context's addresses and credentials belong together. The rules here keep its credentials from
@@ -155,7 +156,7 @@ func setFromContext(cmd *cobra.Command, context string, values map[string][]stri
 			err = flag.Value.Set(strings.Join(values[name], ","))
 		}
 		if lacksAddress() {
-			err = WithHint(errors.New("no address is saved"), "add it with 'stela context set %s --%s ADDRESS', or use --context %s", context, name, NoContext)
+			err = WithHint(errors.New("no address is saved"), "add it with 'stela context set %s --%s ADDRESS', or use --context %s", shell.Argument(context), name, NoContext)
 		}
 		if err != nil {
 			return fmt.Errorf("context %s: %s: %w", context, name, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/internal/schemas"
+	"github.com/stela-db/stela/internal/shell"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/offline"
@@ -270,7 +271,7 @@ func (r *salvageReport) tables() []*command.Table {
 		tables = append(tables, topics)
 	}
 	if r.SetAside == "" {
-		head.Add("next", fmt.Sprintf("to reuse the machine, run 'stela recover --data %s --set-aside', and start the node with --join %s", r.Data, r.joinAt))
+		head.Add("next", fmt.Sprintf("to reuse the machine, run 'stela recover --data %s --set-aside', and start the node with --join %s", shell.Argument(r.Data), r.joinAt))
 	} else {
 		head.Add("set aside", r.SetAside+"; delete it and the exports when you are done, because erasures do not reach them")
 		head.Add("next", "start the node with --join "+r.joinAt)

@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
+	"github.com/stela-db/stela/internal/shell"
 )
 
 // DelaysConfig makes a queue obey the delays of its records.
@@ -70,7 +71,7 @@ func (c *produce) checkDelays(ctx context.Context, cl *kgo.Client) error {
 	case !complete:
 		warn("cannot check that a queue of topic %s has %s; other queues deliver the records at once", c.topic, DelaysConfig)
 	case len(ignoring) > 0:
-		return command.WithHint(fmt.Errorf("no queue of topic %s delays records", c.topic), "enable that with 'stela queue alter %s --delays'", ignoring[0])
+		return command.WithHint(fmt.Errorf("no queue of topic %s delays records", c.topic), "enable that with 'stela queue alter %s --delays'", shell.Argument(ignoring[0]))
 	default:
 		return command.WithHint(fmt.Errorf("only queues delay records, and topic %s has none", c.topic),
 			"create one with 'stela queue create QUEUE --topic %s --delays'", c.topic)

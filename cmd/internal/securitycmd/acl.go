@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/cli"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/shell"
 )
 
 // NewACL returns the command 'stela acl'.
@@ -223,7 +224,7 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 		return fmt.Errorf("delete ACLs: %w", err)
 	}
 	if len(rules) == 0 {
-		return command.WithHint(fmt.Errorf("there is no such ACL for %s", principalOf(user)), "see 'stela acl list %s'", principalOf(user))
+		return command.WithHint(fmt.Errorf("there is no such ACL for %s", principalOf(user)), "see 'stela acl list %s'", shell.Argument(principalOf(user)))
 	}
 	var failed command.Failures
 	for _, filter := range filters {

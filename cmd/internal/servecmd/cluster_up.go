@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/shell"
 	"github.com/stela-db/stela/server"
 )
 
@@ -76,7 +77,7 @@ func (l *localCluster) chooseData(named bool) error {
 // checkNotLocalCluster keeps a new node out of the directory of 'cluster up'.
 func checkNotLocalCluster(data string) error {
 	if IsNewDirectory(data) && holdsLocalCluster(data) {
-		return command.WithHint(fmt.Errorf("%s holds the nodes of a local cluster", data), "start them with 'stela cluster up --data %s', or choose another --data", data)
+		return command.WithHint(fmt.Errorf("%s holds the nodes of a local cluster", data), "start them with 'stela cluster up --data %s', or choose another --data", shell.Argument(data))
 	}
 	return nil
 }
