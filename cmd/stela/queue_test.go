@@ -99,7 +99,7 @@ func TestQueueWrongInput(t *testing.T) {
 		1: {
 			"queue create q -t mail":                       "already exists; change it with 'stela queue alter'",
 			"queue create r -t none":                       "'stela topic create'",
-			"queue create r -t mail -c a=b":                "unknown group config name: a",
+			"queue create r -t mail -c a=b":                "Unknown group config name: a",
 			"queue alter r --delays":                       "there is no queue r; create it",
 			"queue alter q --unset typo":                   "has no config typo",
 			"queue alter q -t mail --from end":             "--from would not apply",

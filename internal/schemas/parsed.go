@@ -25,8 +25,8 @@ type Schema interface {
 	// Normalized returns the fingerprint for a Java client that normalizes, and so does not count the entries of maps
 	// even if the text declares them.
 	Normalized() Fingerprint
-	// HasNestedRecords reports whether a Protobuf file has a nested message that none of its fields uses, and that
-	// is therefore meant to be the type of records.
+	// HasNestedRecords reports whether a Protobuf file has a message, inside one with a map, that none of its
+	// fields uses, and that is therefore meant to be the type of records.
 	HasNestedRecords() bool
 	// Words returns some names that every spelling of the schema contains, if it has the same references.
 	Words() []string

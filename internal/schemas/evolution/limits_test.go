@@ -168,3 +168,19 @@ func fuzzChanges(f *testing.F, format string, seeds []change) {
 		}
 	})
 }
+
+// BenchmarkProtobufMessages shows whether the cost grows faster than the file, also if that has only one line.
+func BenchmarkProtobufMessages(b *testing.B) {
+	for _, separator := range []string{"\n", " "} {
+		for _, count := range []int{5000, 20_000} {
+			sources := sourcesOf(proto3 + series(count, "message M%n { string id = 1; }", separator))
+			b.Run(fmt.Sprintf("%d/%q", count, separator), func(b *testing.B) {
+				for b.Loop() {
+					if _, err := Parse("PROTOBUF", sources); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}

@@ -98,17 +98,32 @@ func (s *schema) HasNestedRecords() bool {
 	if !isProtobuf {
 		return false
 	}
-	used := map[protoreflect.FullName]bool{}
+	used, haveImplicit := map[protoreflect.FullName]bool{}, map[protoreflect.FullName]bool{}
 	for _, message := range m.messages {
 		for i := range message.Fields().Len() {
-			if kind := message.Fields().Get(i).Message(); kind != nil {
+			field := message.Fields().Get(i)
+			if kind := field.Message(); kind != nil {
 				used[kind.FullName()] = true
+			}
+			if field.IsMap() || field.Kind() == protoreflect.GroupKind {
+				haveImplicit[message.FullName()] = true
 			}
 		}
 	}
 	for name, message := range m.messages {
-		_, isNested := message.Parent().(protoreflect.MessageDescriptor)
-		if isNested && !used[name] && !isSpacer(message) && message.ParentFile().Path() == m.file.Path() {
+		// A message without fields may only give a scope to other declarations, as is usual for enums.
+		isScope := message.Fields().Len() == 0 && message.Enums().Len()+message.Messages().Len() > 0
+		if !used[name] && !isScope && !isSpacer(message) && message.ParentFile().Path() == m.file.Path() && isWithin(message, haveImplicit) {
+			return true
+		}
+	}
+	return false
+}
+
+// isWithin reports whether a message is nested, at any depth, in one of the given parents.
+func isWithin(message protoreflect.Descriptor, parents map[protoreflect.FullName]bool) bool {
+	for parent := message.Parent(); parent != nil; parent = parent.Parent() {
+		if parents[parent.FullName()] {
 			return true
 		}
 	}
@@ -119,6 +134,7 @@ func (s *schema) HasNestedRecords() bool {
 type indexer struct {
 	text   string
 	parsed parser.Result // of text, and not linked
+	starts []int         // the offsets of the tokens and comments, by ast.Item
 
 	// These are the indexes of all but the implicit messages and the spacers, in their order.
 	compiled, declared, normalized []int
@@ -138,11 +154,24 @@ func digestOf(indexes []int) uint64 {
 
 // file returns the portable text. It also removes the spacers from the linked file, and capitalizes its entries.
 func (x *indexer) file(linked *descriptorpb.FileDescriptorProto) string {
+	x.starts = itemOffsets(x.parsed.AST())
 	var edits []edit
 	for i, message := range linked.GetMessageType() {
 		edits = append(edits, x.message(message, x.parsed.FileDescriptorProto().GetMessageType()[i]))
 	}
 	return x.apply(0, len(x.text), edits)
+}
+
+// itemOffsets returns where each token and comment begins. The library tells that only together with the column, for
+// which it reads the whole line, and a file may have only one.
+func itemOffsets(file *ast.FileNode) (starts []int) {
+	items, end := file.Items(), 0
+	for item, ok := items.First(); ok; item, ok = items.Next(item) {
+		info := file.ItemInfo(item)
+		start := end + len(info.LeadingWhitespace())
+		starts, end = append(starts, start), start+len(info.RawText())
+	}
+	return starts
 }
 
 // message returns the edit that gives a declared message its portable text.
@@ -207,7 +236,7 @@ func (x *indexer) restoreMaps(unlinked *messageProto, implicit map[string]*messa
 		if node, isDeclared := x.parsed.MessageNode(entry).(*ast.MessageNode); isDeclared {
 			key, value := x.parsed.FieldNode(entry.GetField()[0]), x.parsed.FieldNode(entry.GetField()[1])
 			kind := fmt.Sprintf("map<%s, %s>", textOf(key.FieldType()), textOf(value.FieldType()))
-			fields = append(fields, edit{x.parsed.AST().NodeInfo(list).Start().Offset, x.keep(list.FldType).to, kind})
+			fields = append(fields, edit{x.starts[list.Start().AsItem()], x.keep(list.FldType).to, kind})
 			entries = append(entries, x.keep(node))
 			delete(unused, entry.GetName())
 		}
@@ -238,9 +267,10 @@ func (x *indexer) spaceBefore(offset int) int {
 // keep returns the edit that leaves a node and the comments before it as they are.
 func (x *indexer) keep(node ast.Node) edit {
 	info := x.parsed.AST().NodeInfo(node)
-	from, to := info.Start().Offset, info.Start().Offset+len(info.RawText())
+	from := x.starts[node.Start().AsItem()]
+	to := from + len(info.RawText())
 	if comments := info.LeadingComments(); comments.Len() > 0 {
-		from = comments.Index(0).Start().Offset
+		from = x.starts[comments.Index(0).AsItem()]
 	}
 	return edit{from, to, x.text[from:to]}
 }

@@ -76,7 +76,9 @@ func errTooSlow() error {
 }
 
 func noSubject(subject string) error {
-	return errorf(codeNoSubject, "Subject %.200q not found", subject)
+	quoted := fmt.Sprintf("%.200q", subject)
+	// Clients' tests expect Confluent's words and quotes.
+	return errorf(codeNoSubject, "Subject '%s' not found.", quoted[1:len(quoted)-1])
 }
 
 func noVersion(subject, version string) error {

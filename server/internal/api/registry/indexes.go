@@ -62,6 +62,16 @@ func (c *candidate) choose(versions []*version) (*version, error) {
 	return c.among(versions)
 }
 
+// checkGoText rejects a new version from Go's serializer if its records could name the wrong message. Such a text says
+// neither where the writer's file has its maps, nor therefore which message an index means.
+func (c *candidate) checkGoText(next *version) error {
+	if !c.request.isFromGo() || !c.wanted().IsAmbiguous() || !c.parsed.HasNestedRecords() || c.isImported(next) {
+		return nil
+	}
+	return errorf(codeInvalidSchema, "Invalid schema: clients number the messages that are nested beside a map differently, "+
+		"so consumers could read one as another; move the nested message to the top level")
+}
+
 // makePortable gives a parsed candidate the text in which all readers find its indexes, if it says where its maps are.
 func (c *candidate) makePortable() error {
 	text, parsed := c.Text, c.parsed

@@ -95,7 +95,7 @@ func TestMapsBeforeAndAfterMessages(t *testing.T) {
 		// Connect's converter looks up its print of the text that it has fetched.
 		step{"POST /subjects/s" + fromJava, with(file(labels, inner("message LabelsEntry_ {} ")), protobuf), `"version":1,`},
 		// In Go's print, Go would not find A at the index that JavaScript writes.
-		step{"POST /subjects/t/versions" + fromGo, with(file(labels, inner("")), protobuf), ""},
+		step{"POST /subjects/t/versions", with(file(labels, inner("")), protobuf), ""},
 		step{"POST /subjects/t/versions" + fromJavaScript, descriptor, `"version":2,`},
 		step{"POST /subjects/t/versions" + fromJavaScript, descriptor, `"version":2,`},
 	)
@@ -135,7 +135,8 @@ func TestGoGetsTheVersionThatKnowsItsFile(t *testing.T) {
 	printed := with(start+labels+a+b+"}", protobuf)
 	for _, members := range []string{labels + a + b, a + labels + b, a + b + labels} {
 		newNode(t, &memoryLog{}).run(
-			step{"POST /subjects/s/versions" + fromGo, printed, `"version":1,`},
+			step{"POST /subjects/s/versions" + fromGo, printed, code(codeInvalidSchema)},
+			step{"POST /subjects/s/versions", printed, `"version":1,`},
 			step{"POST /subjects/s/versions", with(descriptorOf(t, start+members+"}"), protobuf), `"version":2,`},
 			step{"POST /subjects/s/versions" + fromGo, printed, `"version":2,`},
 			step{"POST /subjects/s" + fromGo, printed, `"version":2,`},
@@ -146,6 +147,32 @@ func TestGoGetsTheVersionThatKnowsItsFile(t *testing.T) {
 	log.write(stored("s", 1, 1, eventsClass, protobuf))
 	log.write(stored("s", 2, 2, eventsFile, protobuf))
 	newNode(t, log).run(step{"POST /subjects/s" + fromGo, with(eventsFile, protobuf), `"version":2,`})
+}
+
+func TestGoRegistersNoAmbiguousText(t *testing.T) {
+	const labels, rejected, accepted = "map<string, string> labels = 1; ", "to the top level", `"version":1,`
+	for file, want := range map[string]string{
+		"message E { " + labels + "message Paid {} message Refunded {} }":                             rejected,
+		"message O { message E { " + labels + "message Paid {} } }":                                   rejected,
+		"message E { " + labels + "Pay pay = 2; message Pay { string id = 1; message Refunded {} } }": rejected,
+		"message E { " + labels + "} message Paid {}":                                                 accepted,
+		"message E { message Paid {} message Refunded {} }":                                           accepted,
+		"message E { " + labels + "Line line = 2; message Line {} } message O { message Paid {} }":    accepted,
+		"message E { " + labels + "Kind.Of kind = 2; message Kind { enum Of { NONE = 0; } } }":        accepted,
+	} {
+		body := with(`syntax = "proto3"; `+file, protobuf)
+		newNode(t, &memoryLog{}).run(
+			step{"POST /subjects/s/versions" + fromGo, body, want},
+			step{"POST /subjects/s/versions?normalize=true" + fromGo, body, want},
+			step{"POST /subjects/imported.proto/versions" + fromGo, body, accepted},
+		)
+	}
+	log := &memoryLog{}
+	log.write(stored("s", 1, 7, eventsFile, protobuf))
+	newNode(t, log).run(
+		step{"POST /subjects/s/versions" + fromGo, with(eventsFile, protobuf), `"id":7,`},
+		step{"POST /subjects/other/versions" + fromGo, with(eventsFile, protobuf), rejected},
+	)
 }
 
 func TestJavaRegistersAClassInATextThatGoParses(t *testing.T) {
@@ -179,7 +206,7 @@ func TestJavaFindsTheSchemaOfADynamicMessage(t *testing.T) {
 	// Go counts the map first, so it must not get a version that has it last.
 	newNode(t, &memoryLog{}).run(
 		step{"POST /subjects/s/versions" + fromJava, dynamic("labels", "labelsEntry", "message Paid {}"), `"version":1,`},
-		step{"POST /subjects/s/versions" + fromGo, with(eventsFile, protobuf), `"version":2,`},
+		step{"POST /subjects/s/versions" + fromGo, with(eventsFile, protobuf), "to the top level"},
 	)
 }
 
@@ -245,7 +272,7 @@ func TestWritersGetTheirIndexesInAnyOrder(t *testing.T) {
 		texts := map[string]string{"": written, fromGo: printed, fromJavaScript: descriptorOf(t, written), fromPython: descriptorOf(t, written)}
 		clients := slices.Sorted(maps.Keys(texts))
 		for _, i := range r.Perm(len(clients)) {
-			register(clients[i], texts[clients[i]])
+			n.call("POST /subjects/s/versions"+clients[i], with(texts[clients[i]], protobuf)) // Go may be too early.
 		}
 		file, versions := indexesOf(written), n.call("GET /subjects/s/versions", "")
 		for _, client := range []string{fromGo, fromPython} {

@@ -69,6 +69,9 @@ func (r *Registry) lookUp(q *Request) (any, error) {
 		return nil, err
 	}
 	if v == nil {
+		if err := c.checkFlaw(last(live(versions))); err != nil {
+			return nil, err
+		}
 		return nil, errorf(codeNoSchema, "Schema not found in subject %.200q", q.subject())
 	}
 	if err := c.checkIndexes(v); err != nil {
@@ -190,6 +193,9 @@ func (r *Registry) evolved(c *candidate, next *version, isNumbered bool) (*schem
 	s, level := c.state, c.state.level(next.subject)
 	earlier := live(s.versions(next.subject))
 	if err := c.checkFlaw(last(earlier)); err != nil {
+		return nil, nil, err
+	}
+	if err := c.checkGoText(next); err != nil {
 		return nil, nil, err
 	}
 	reasons, err := c.incompatibilities(level, earlier)

@@ -269,7 +269,7 @@ func (m *StateMachine) alterTopic(t *alterTarget, asked map[string]string, check
 
 func unknownConfig(t ResourceType, name string) error {
 	kind := map[ResourceType]string{ResourceTopic: "topic", ResourceBroker: "broker", ResourceGroup: "group"}[t]
-	return fmt.Errorf("unknown %s config name: %s: %w", kind, name, ErrInvalidConfig)
+	return fmt.Errorf("Unknown %s config name: %s: %w", kind, name, ErrInvalidConfig) //nolint:staticcheck // Clients match Kafka's words.
 }
 
 // checkConfigs checks all configs that are set for a resource, each by itself and in combination. What a broker had before is not
