@@ -16,7 +16,7 @@ func Unmarshal(text []byte, into any) error {
 	if err := cmp.Or(CheckCharacters(text), CheckMembers(text, into)); err != nil {
 		return err
 	}
-	return json.Unmarshal(text, into)
+	return Explain(json.Unmarshal(text, into))
 }
 
 // CheckCharacters rejects what encoding/json would replace with U+FFFD: invalid UTF-8, and an escaped surrogate

@@ -91,7 +91,7 @@ func parseForeign(value []byte) (foreignOrder, error) {
 	decoder := json.NewDecoder(bytes.NewReader(value))
 	decoder.UseNumber()
 	if err := decoder.Decode(&raw); err != nil {
-		return foreignOrder{}, fmt.Errorf("parse order json: %w", err)
+		return foreignOrder{}, fmt.Errorf("parse order json: %w", strictjson.Explain(err))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return foreignOrder{}, errors.New("more data after the order's json")
