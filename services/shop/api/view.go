@@ -56,6 +56,9 @@ type ViewPayment struct {
 	Refunded  *Money `json:"refunded,omitempty"`
 	Declined  string `json:"declined,omitempty"`
 	Reference string `json:"pspRef,omitempty"`
+
+	// RefundPending says that the provider has yet to confirm a refund. Until then, a charge may be unknown.
+	RefundPending bool `json:"refundPending,omitempty"`
 }
 
 // ViewStock is a reservation in the API.
@@ -102,9 +105,14 @@ func (d *Document) View(id string, now time.Time) View {
 		}
 	}
 	if p := d.Payment; p != nil {
-		v.Payment = &ViewPayment{Declined: p.Code, Reference: p.Reference}
-		if p.Captured {
+		v.Payment = &ViewPayment{Declined: p.Code, Reference: p.Reference, RefundPending: p.RefundRequested && !p.Refunded}
+		switch {
+		case p.Captured:
 			v.Payment.Captured = newMoney(p.AmountMinor, currency, p.Digits)
+		case p.RefundedMinor > 0:
+			// A charge that races with a cancellation, or follows a decline, has no event. Its refund is complete,
+			// and so records its amount.
+			v.Payment.Captured = newMoney(p.RefundedMinor, currency, p.Digits)
 		}
 		if p.Refunded && (p.RefundedMinor > 0 || !p.Declined) {
 			v.Payment.Refunded = newMoney(p.RefundedMinor, currency, p.Digits)

@@ -60,7 +60,8 @@ func (g *Gateway) encrypt(ctx context.Context, shipTo json.RawMessage, customer 
 
 func (g *Gateway) keyProblem(err error) error {
 	if errors.Is(err, personal.ErrNoPerson) {
-		return web.NewProblem(http.StatusBadRequest, "customerId: expected no control characters in an order with an address")
+		return web.NewProblem(http.StatusBadRequest,
+			"customerId: expected no control characters and at most 256 bytes of UTF-8 in an order with an address")
 	}
 	g.config.Logger.Warn("a customer's key is unavailable", "error", err)
 	return web.NewProblem(http.StatusServiceUnavailable,

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"unicode/utf8"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	maxReasonBytes = 256
+	maxReasonRunes = 256
 	defaultReason  = "customer_request"
 )
 
@@ -39,8 +40,8 @@ func (g *Gateway) cancel(r *web.Request) error {
 			return err
 		}
 	}
-	if len(body.Reason) > maxReasonBytes {
-		return web.NewProblem(http.StatusBadRequest, "reason: %d bytes, at most %d", len(body.Reason), maxReasonBytes)
+	if utf8.RuneCountInString(body.Reason) > maxReasonRunes {
+		return web.NewProblem(http.StatusBadRequest, "reason: expected at most %d characters", maxReasonRunes)
 	}
 	request := event.OrderCancel{OrderID: r.Name("id"), Reason: cmp.Or(body.Reason, defaultReason)}
 	if !event.IsOrderID(request.OrderID) {

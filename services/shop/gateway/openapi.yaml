@@ -325,7 +325,14 @@ components:
         reason: {type: string}
         hasAddress: {type: boolean}
         shipTo: {type: object, description: 'the address, {"$forgotten":true} or {"$unavailable":true}; absent in lists and without Read on order-keys'}
-        payment: {type: object, properties: {captured: {$ref: '#/components/schemas/Money'}, refunded: {$ref: '#/components/schemas/Money'}, declined: {type: string}, pspRef: {type: string}}}
+        payment:
+          type: object
+          properties:
+            captured: {$ref: '#/components/schemas/Money', description: 'what the provider has charged, in any status'}
+            refunded: {$ref: '#/components/schemas/Money'}
+            refundPending: {type: boolean, description: 'the provider has yet to confirm a refund, so a charge may be unknown'}
+            declined: {type: string}
+            pspRef: {type: string}
         stock: {type: object, properties: {state: {type: string}, warehouse: {type: string}, missing: {type: array, items: {type: object}}}}
         shipment: {type: object, properties: {state: {type: string}, shipmentId: {type: string}, carrier: {type: string}, trackingNo: {type: string}}}
     HistoryEvent:

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/strictjson"
@@ -23,10 +24,10 @@ import (
 
 // Limits of a request.
 const (
-	maxKeyBytes      = 128
-	maxCustomerBytes = 128
-	maxSKUBytes      = 64
-	maxMethodBytes   = 64
+	maxKeyRunes      = 128
+	maxCustomerRunes = 128
+	maxSKURunes      = 64
+	maxMethodRunes   = 64
 	maxShipToBytes   = 8 << 10
 	maxForward       = api.MaxWait + 5*time.Second
 )
@@ -102,10 +103,10 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 	}
 	key := r.Header("Idempotency-Key")
 	switch {
-	case body.CustomerID == "" || len(body.CustomerID) > maxCustomerBytes:
-		return bad("customerId: expected 1 to %d characters", maxCustomerBytes)
-	case len(key) > maxKeyBytes:
-		return bad("header Idempotency-Key: %d characters, at most %d", len(key), maxKeyBytes)
+	case body.CustomerID == "" || utf8.RuneCountInString(body.CustomerID) > maxCustomerRunes:
+		return bad("customerId: expected 1 to %d characters", maxCustomerRunes)
+	case utf8.RuneCountInString(key) > maxKeyRunes:
+		return bad("header Idempotency-Key: %d characters, at most %d", utf8.RuneCountInString(key), maxKeyRunes)
 	case key == "" && body.OrderID == "":
 		return bad("header Idempotency-Key is missing: send a unique one per order, and the same one in retries, or set orderId")
 	case body.OrderID != "" && !event.IsOrderID(body.OrderID):
@@ -114,8 +115,10 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		return bad("lines: got %d, expected 1 to %d", len(body.Lines), event.MaxLines)
 	case body.Currency != "" && !event.IsCurrency(body.Currency):
 		return bad("currency %.10q: expected three capital letters", body.Currency)
-	case len(body.PaymentMethod) > maxMethodBytes || len(body.ShipTo) > maxShipToBytes:
-		return bad("paymentMethod has at most %d bytes and shipTo %d", maxMethodBytes, maxShipToBytes)
+	case utf8.RuneCountInString(body.PaymentMethod) > maxMethodRunes:
+		return bad("paymentMethod: expected at most %d characters", maxMethodRunes)
+	case len(body.ShipTo) > maxShipToBytes:
+		return bad("shipTo: expected at most %d bytes of JSON", maxShipToBytes)
 	}
 	submitted := event.OrderSubmitted{
 		OrderID: body.OrderID, CustomerID: body.CustomerID, Currency: body.Currency, PaymentMethod: body.PaymentMethod,
@@ -137,8 +140,8 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 	}
 	for i, line := range body.Lines {
 		switch {
-		case line.SKU == "" || len(line.SKU) > maxSKUBytes:
-			return bad("lines[%d].sku: expected 1 to %d characters", i, maxSKUBytes)
+		case line.SKU == "" || utf8.RuneCountInString(line.SKU) > maxSKURunes:
+			return bad("lines[%d].sku: expected 1 to %d characters", i, maxSKURunes)
 		case line.Quantity < 1 || line.Quantity > event.MaxQuantity:
 			return bad("lines[%d].quantity: got %d, expected 1 to %d", i, line.Quantity, event.MaxQuantity)
 		case line.UnitPrice != nil && line.UnitPrice.Currency != submitted.Currency:

@@ -22,8 +22,8 @@ import (
 
 const (
 	maxPieces      = int64(1_000_000_000)
-	maxSKUBytes    = 64
-	maxReasonBytes = 256
+	maxSKURunes    = 64
+	maxReasonRunes = 256
 	commandTimeout = 10 * time.Second
 )
 
@@ -69,8 +69,9 @@ func (s server) postCorrection(r *web.Request) error {
 		return err
 	case body.Delta == 0 || body.Delta < -maxPieces || body.Delta > maxPieces:
 		return web.NewProblem(http.StatusBadRequest, "delta: expected -%d to %d, but not 0", maxPieces, maxPieces)
-	case strings.TrimSpace(body.Reason) == "" || len(body.Reason) > maxReasonBytes:
-		return web.NewProblem(http.StatusBadRequest, "reason: expected 1 to %d bytes that say why the stock is corrected", maxReasonBytes)
+	case strings.TrimSpace(body.Reason) == "" || utf8.RuneCountInString(body.Reason) > maxReasonRunes:
+		return web.NewProblem(http.StatusBadRequest,
+			"reason: expected 1 to %d characters that say why the stock is corrected", maxReasonRunes)
 	}
 	wanted := event.StockAdjusted{SKU: sku, Delta: body.Delta, Reason: body.Reason, Reference: key}
 	stored, wrote, err := submit(s, r, CommandAdjust, key, wanted, s.corrections)
@@ -93,11 +94,11 @@ func (s server) parse(r *web.Request, body any, warehouse *string) (sku, key str
 	case err != nil:
 	case *warehouse != "" && *warehouse != s.rules.Warehouse:
 		err = web.NewProblem(http.StatusNotFound, "there is no warehouse %q", *warehouse)
-	case sku == "" || len(sku) > maxSKUBytes:
-		err = web.NewProblem(http.StatusBadRequest, "sku: expected 1 to %d characters", maxSKUBytes)
+	case sku == "" || utf8.RuneCountInString(sku) > maxSKURunes:
+		err = web.NewProblem(http.StatusBadRequest, "sku: expected 1 to %d characters", maxSKURunes)
 	case !utf8.ValidString(sku) || !utf8.ValidString(key):
 		err = web.NewProblem(http.StatusBadRequest, "sku %q or Idempotency-Key %q is not UTF-8", sku, key)
-	case key == "" || len(key) > 128:
+	case key == "" || utf8.RuneCountInString(key) > 128:
 		err = web.NewProblem(http.StatusBadRequest, "header Idempotency-Key: expected 1 to 128 characters, unique per request, and the same in retries")
 	}
 	return sku, key, err

@@ -162,6 +162,36 @@ func TestView(t *testing.T) {
 	}
 }
 
+func TestViewShowsEveryCharge(t *testing.T) {
+	captured, declined := event.PaymentCaptured{AmountMinor: 2000}, event.PaymentDeclined{Code: "x"}
+	refund := event.PaymentRefundRequested{}
+	refunded := func(amount int64) event.Event { return event.PaymentRefunded{AmountMinor: amount} }
+	for name, test := range map[string]struct {
+		events  []event.Event
+		charged int64
+		pending bool
+	}{
+		"cancelled after the charge":  {[]event.Event{captured, refund}, 2000, true},
+		"cancelled during the charge": {[]event.Event{refund, refunded(2000)}, 2000, false},
+		"cancelled before the charge": {[]event.Event{refund, refunded(0)}, 0, false},
+		"declined, and not voided":    {[]event.Event{declined, refund}, 0, true},
+		"declined, but charged":       {[]event.Event{declined, refund, refunded(1)}, 1, false},
+	} {
+		var d api.Document
+		d.Apply(event.StoredEvent{Topic: event.OrderCommands, Data: event.OrderSubmitted{Currency: "EUR"}})
+		for _, e := range append([]event.Event{event.PaymentRequested{AmountMinor: 2000}}, test.events...) {
+			d.Apply(event.StoredEvent{Topic: event.PaymentEvents, Data: e})
+		}
+		payment, charged := d.View("1", time.Time{}).Payment, int64(0)
+		if payment.Captured != nil {
+			charged = payment.Captured.Minor
+		}
+		if charged != test.charged || payment.RefundPending != test.pending {
+			t.Errorf("%s: charged %d, refund pending: %t", name, charged, payment.RefundPending)
+		}
+	}
+}
+
 func TestToken(t *testing.T) {
 	token := api.Token{Topic: event.OrderCommands, Partition: 3, Offset: 17}
 	if got, err := api.ParseToken(api.FormatToken(token)); err != nil || got != token {

@@ -1,15 +1,33 @@
 // The form that places an order.
 
+import { begin, end, unconfirmed } from './attempts.js';
 import { h, patch, show } from './dom.js';
 import { count } from './format.js';
-import { poll, request } from './request.js';
+import { poll, Problem, request } from './request.js';
 import { errorNotice, field, form, notice, select } from './widgets.js';
 
 const repeatWindow = 2000;
+const maxQuantity = 1000;
+const doubt = 'The order may have been placed. Send it again unchanged, which cannot place it twice.';
+/** The labels of the fields that the API's errors name. */
+const labels = new Map([['customerId', 'Customer'], ['lines[0].sku', 'Article'], ['lines[0].quantity', 'Quantity']]);
 
-// crypto.randomUUID exists only on pages that are served over TLS or from this machine.
-function randomKey() {
-  return [...crypto.getRandomValues(new Uint32Array(4))].map((n) => n.toString(36)).join('-');
+/**
+ * Reports whether an error leaves no doubt about an order, so that its key is not needed again.
+ * @param {unknown} error
+ * @param {boolean} isRetry An earlier attempt may have placed an order that is now throttled or denied.
+ */
+function isVerdict(error, isRetry) {
+  if (!(error instanceof Problem)) return false;
+  if ([400, 410, 422].includes(error.status)) return true;
+  return !isRetry && (error.kind === 'not-stored' || [401, 403, 429].includes(error.status));
+}
+
+/** @param {unknown} error */
+function explain(error) {
+  const [, member = '', cause] = /^(\S+): (.*)/.exec(error instanceof Problem ? error.message : '') ?? [];
+  const label = labels.get(member);
+  return label ? notice('bad', 'The order was not placed.', `${label}: ${cause}`) : errorNotice(error);
 }
 
 /** @param {(id: string) => void} placed */
@@ -17,31 +35,37 @@ export function checkout(placed) {
   const articles = h('datalist', { id: 'articles' });
   const customer = h('input', { value: 'ada', required: true });
   const article = h('input', { list: 'articles', required: true, autocomplete: 'off' });
-  const quantity = h('input', { type: 'number', value: 1, min: 1, required: true });
+  const quantity = h('input', { type: 'number', value: 1, min: 1, max: maxQuantity, required: true });
   const payment = select([['card', 'A card that works'], ['declined:card_declined', 'A card that is declined']]);
   const submit = h('button', { class: 'primary' }, 'Place order');
   const outcome = h('div');
 
-  // Sending the same order again reuses its key, so it is placed once. That holds after any error, and
-  // for a moment after a success, because an order is placed faster than a user clicks twice.
-  let attempt = { body: '', key: '', expires: 0 };
+  const lost = unconfirmed().at(-1);
+  if (lost) {
+    const { customerId, lines: [line], paymentMethod } = JSON.parse(lost.body);
+    [customer.value, article.value, quantity.value, payment.value] = [customerId, line.sku, line.quantity, paymentMethod];
+    show(outcome, notice('warn', 'This order has not been confirmed.', doubt));
+  }
+
+  // A key is also reused for a moment after a success, because an order is placed faster than a user clicks twice.
+  let last = { body: '', key: '', expires: 0 };
   async function place() {
     const lines = [{ sku: article.value.trim(), quantity: Number(quantity.value) }];
     const body = JSON.stringify({ customerId: customer.value, lines, paymentMethod: payment.value });
-    if (body !== attempt.body || performance.now() > attempt.expires) attempt = { body, key: randomKey(), expires: Infinity };
-    const isRepeat = attempt.expires < Infinity;
+    const isRepeat = body === last.body && performance.now() <= last.expires;
+    const { key, isRetry } = begin(body, isRepeat ? last.key : undefined);
     submit.disabled = true;
     try {
-      const options = { method: 'POST', body, headers: { 'Content-Type': 'application/json', 'Idempotency-Key': attempt.key } };
-      const response = await request('v1/orders', options, 'The order may have been placed. Send it again unchanged, which cannot place it twice.');
+      const options = { method: 'POST', body, headers: { 'Content-Type': 'application/json', 'Idempotency-Key': key } };
       /** @type {{ orderId: string }} */
-      const { orderId } = await response.json();
-      attempt.expires = performance.now() + repeatWindow;
+      const { orderId } = await (await request('v1/orders', options, doubt)).json();
+      end(body);
+      last = { body, key, expires: performance.now() + repeatWindow };
       show(outcome, isRepeat && notice('info', 'This order was placed just now.', 'To order the same again, wait a moment.'));
       if (!isRepeat) placed(orderId);
     } catch (error) {
-      attempt.expires = Infinity;
-      show(outcome, errorNotice(error));
+      if (isVerdict(error, isRetry || isRepeat)) end(body);
+      show(outcome, explain(error));
     }
     submit.disabled = false;
   }

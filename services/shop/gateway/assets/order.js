@@ -1,10 +1,11 @@
-// Shows one order and its events, until it has reached a final status.
+// Shows one order and its events, and keeps them current.
 
 import { h, patch, show } from './dom.js';
 import { count, duration, shorten } from './format.js';
 import { Freshness } from './freshness.js';
-import { Problem, request } from './request.js';
-import { badge } from './widgets.js';
+import { money, outcomeOf } from './outcome.js';
+import { Problem, request, sleep } from './request.js';
+import { badge, notice } from './widgets.js';
 
 /** @import { Tone } from './widgets.js' */
 /** @typedef {{ minor: number, currency: string }} Money */
@@ -15,7 +16,7 @@ import { badge } from './widgets.js';
  * @property {string} [reason]
  * @property {Money} [total]
  * @property {{ sku: string, quantity: number, unitPrice?: Money }[]} [lines]
- * @property {{ captured?: Money, refunded?: Money }} [payment]
+ * @property {{ captured?: Money, refunded?: Money, declined?: string, refundPending?: boolean }} [payment]
  * @property {{ missing?: { sku: string, wanted: number, available: number }[] }} [stock]
  */
 /** @typedef {{ type: string, source: string, time: string }} OrderEvent */
@@ -23,22 +24,9 @@ import { badge } from './widgets.js';
 /** @type {Record<string, Tone>} */
 const finalTones = { SHIPPED: 'good', REJECTED: 'bad', DECLINED: 'bad', CANCELLED: 'warn', REFUNDED: 'warn' };
 
-/** @param {Money} amount */
-function money({ minor, currency }) {
-  const format = new Intl.NumberFormat('en-US', { style: 'currency', currency });
-  return format.format(minor / 10 ** (format.resolvedOptions().maximumFractionDigits ?? 0));
-}
-
-/**
- * Says why an order has not shipped, and what became of the money.
- * @param {Order} order
- */
-function outcomeOf({ status, reason, payment, stock }) {
-  const shortages = stock?.missing?.map(({ sku, wanted, available }) => `${shorten(sku)}: ${count(wanted)} ordered, ${count(available)} available`);
-  const cause = shortages?.length ? `Not enough in stock (${shortages.join('; ')})` : reason === 'stock.rejected' ? 'Not enough in stock' : reason;
-  const paid = payment?.captured && `${money(payment.captured)} was charged${payment.refunded ? `, and ${money(payment.refunded)} was refunded` : ''}.`;
-  return [cause && `${cause.charAt(0).toUpperCase()}${cause.slice(1)}.`, paid || (status in finalTones && status !== 'SHIPPED' && 'Nothing was charged.')].filter(Boolean).join(' ');
-}
+const activeInterval = 400;
+// A finished order still changes when its refund arrives or its data is erased.
+const finishedInterval = 2000;
 
 /**
  * @param {string} id
@@ -50,7 +38,7 @@ function render(id, order, events) {
   // The services close every failed order with a refund, also when they have charged nothing.
   const steps = events.filter((event) => order.payment?.captured || !event.type.includes('refund'));
   return [
-    h('div', { class: 'row', role: 'status' }, h('code', { class: 'grow order-id' }, shorten(id)), badge(order.status, finalTones[order.status] ?? 'info')),
+    h('div', { class: 'row', role: 'status' }, h('code', { class: 'grow order-id' }, shorten(id)), badge(order.status.replaceAll('_', ' '), finalTones[order.status] ?? 'info')),
     h('p', { class: 'muted order-id' }, [order.customerId, order.total && money(order.total)].filter(Boolean).join(' · ')),
     h('div', { class: 'order-id' }, order.lines?.map(({ sku, quantity, unitPrice }) => h('p', {}, `${count(quantity)} × `, h('bdi', {}, shorten(sku)), unitPrice && ` at ${money(unitPrice)}`))),
     h('div', { class: 'order-id' }, outcomeOf(order)),
@@ -69,7 +57,7 @@ export function watchOrder(parent, id, signal) {
   const content = h('div', { class: 'stack tight' });
   const freshness = new Freshness([content]);
   show(parent, freshness.element, content);
-  const finished = new AbortController();
+  const erased = new AbortController();
   const path = `v1/orders/${encodeURIComponent(id)}`;
   let lastCount = -1;
   let historyDenied = false;
@@ -85,6 +73,7 @@ export function watchOrder(parent, id, signal) {
     }
     return [];
   }
+  /** Reports whether the order is finished. */
   async function refresh() {
     /** @type {Order | undefined} */
     let order;
@@ -98,8 +87,19 @@ export function watchOrder(parent, id, signal) {
     order ??= { status: historyDenied ? 'NOT SEEN YET' : 'SUBMITTED' };
     patch(content, render(id, order, events), historyDenied && h('p', { class: 'muted' }, "To see the order's history, you need Read on all of the services' topics."));
     // Some events follow the final status, so it takes one more round without news.
-    if (order.status in finalTones && events.length === lastCount) finished.abort();
+    const isFinished = order.status in finalTones && events.length === lastCount;
     lastCount = events.length;
+    return isFinished;
   }
-  void freshness.poll(400, AbortSignal.any([signal, finished.signal]), refresh);
+  let pause = 0;
+  void freshness.poll(activeInterval, AbortSignal.any([signal, erased.signal]), async () => {
+    if (pause > 0) await sleep(pause, signal);
+    try {
+      pause = (await refresh()) ? finishedInterval - activeInterval : 0;
+    } catch (error) {
+      if (!(error instanceof Problem && error.status === 410)) throw error;
+      show(content, notice('info', 'This order was erased.'));
+      erased.abort();
+    }
+  });
 }
