@@ -29,8 +29,7 @@ func (s Search) Filter() subscription.Filter {
 	if s == (Search{Decoding: d}) {
 		return nil
 	}
-	name, value, hasValue := strings.Cut(s.Header, "=")
-	isHeader := func(h record.Header) bool { return string(h.Key) == name && (!hasValue || string(h.Value) == value) }
+	isHeader := headerMatcher(s.Header)
 	text := newFinder(s.Text)
 	inHeader := func(h record.Header) bool { return text.in(h.Key) || text.in(h.Value) }
 	return func(e *subscription.Event) bool {
@@ -39,6 +38,17 @@ func (s Search) Filter() subscription.Filter {
 			(s.Field == nil || d.hasField(e, s.Field)) &&
 			(s.Text == "" || text.in(e.Value) || text.in(e.Key) || slices.ContainsFunc(e.Headers, inHeader) ||
 				text.in(d.search(e, ofValue)) || text.in(d.search(e, ofKey)))
+	}
+}
+
+// headerMatcher returns the test for name or name=value. People type spaces around the equals sign, but a
+// header may also have them, so each part matches with and without its spaces.
+func headerMatcher(condition string) func(record.Header) bool {
+	name, value, hasValue := strings.Cut(condition, "=")
+	bareName, bareValue := strings.TrimSpace(name), strings.TrimSpace(value)
+	return func(h record.Header) bool {
+		return (string(h.Key) == name || string(h.Key) == bareName) &&
+			(!hasValue || string(h.Value) == value || string(h.Value) == bareValue)
 	}
 }
 

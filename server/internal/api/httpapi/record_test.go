@@ -102,6 +102,7 @@ func TestRecordsArePagedWithoutGaps(t *testing.T) {
 			"text=GR%C3%96%C3%9Fe+3": func(i int) bool { return i%7 == 3 },
 			"header=h1":              func(i int) bool { return i%2 == 1 },
 			"header=h0%3D2&text=e+1": func(i int) bool { return i%2 == 0 && i%3 == 2 && i%7 == 1 },
+			"header=h0+%3D+2":        func(i int) bool { return i%2 == 0 && i%3 == 2 },
 			"partition=3":            func(i int) bool { return records[i].Partition == 3 },
 		} {
 			var want []string
