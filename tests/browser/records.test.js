@@ -18,7 +18,7 @@ const deadLetters = { 'errors.deadletterqueue.group.enable': true };
  * @param {RegExp} text
  */
 function loses(tab, text) {
-  return eventually(async () => assert.doesNotMatch(await tab.page.locator('main').textContent() ?? '', text), 30_000);
+  return eventually(async () => assert.doesNotMatch(await tab.page.locator('body').textContent() ?? '', text), 30_000);
 }
 
 test('the dialog of a config counts what it would delete, and warns only then', async (t) => {
@@ -50,6 +50,87 @@ test('the dialog of a config counts what it would delete, and warns only then', 
     await tab.sees(loss);
     await tab.press('Cancel');
   }
+});
+
+test('both dialogs show a retention as a duration, and ask before they save a tiny one', async (t) => {
+  const tab = await open(t);
+  await tab.visit('topics');
+  await tab.press('Create topic');
+  for (const [Configs, text, asks] of /** @type {const} */ ([
+    ['retention.ms=600000', 'retention.ms=600000 means 10 min.', false],
+    ['retention.ms=3600', 'The topic will keep a record for only 3.6 s.', true],
+    ['retention.ms=-1', 'means no limit.', false],
+    ['retention.ms=600000\n retention.ms = +0 ', 'for only 0 ms.', true],
+    ['retention.bytes=500', 'only its newest 500 B.', true],
+    ['delete.retention.ms=86400', 'a tombstone for only 86 s.', true],
+  ])) {
+    await tab.fill({ Name: 'young', Configs });
+    await tab.sees(text);
+    assert.equal(await tab.button('Create').isDisabled(), asks, Configs);
+  }
+  await tab.confirm('create', 'Create');
+  await tab.follow('Configs');
+  await tab.press('Edit retention.ms');
+  await tab.fill({ Value: '86400' });
+  await tab.sees('86400 means 86 s.', 'The topic will keep a record for only 86 s.');
+  await tab.confirm('young', 'Save');
+  await tab.sees('retention.ms is changed.');
+});
+
+test("a stream's versions stay consecutive, whatever happens while older ones load", async (t) => {
+  await cluster.api('POST', '/topics', { name: 'busy', partitions: 1, configs: eventStore });
+  const tab = await open(t);
+  let next = 0;
+  /** @param {number} length */
+  async function append(length) {
+    await cluster.api('POST', '/topics/busy/records', Array.from({ length }, () => ({ key: 's', value: 'tick' })));
+    next += length;
+  }
+  const versions = () => tab.page.locator('.record').evaluateAll((rows) => rows.map((row) => Number(row.dataset.version)));
+  const catchUp = () => eventually(async () => assert.equal((await versions())[0], next - 1));
+  await append(200);
+  await tab.visit('stream', { topic: 'busy', key: 's' });
+  await catchUp();
+  await append(460);
+  await catchUp();
+  // The list is full now. More than 500 events at once make it start over.
+  for (const [appended, rows] of /** @type {const} */ ([[1, 551], [30, 631], [501, 50]])) {
+    const [asked, released] = [Promise.withResolvers(), Promise.withResolvers()];
+    const older = /direction=backward&from=\d/;
+    await tab.page.route(older, async (route) => {
+      asked.resolve(undefined);
+      await released.promise;
+      await route.continue();
+    }, { times: 1 });
+    await tab.press('Load more');
+    await asked.promise;
+    await append(appended);
+    await catchUp();
+    released.resolve(undefined);
+    await (await tab.page.waitForResponse(older)).finished();
+    await tab.button('Load more').click({ trial: true });
+    await eventually(async () => assert.deepEqual(await versions(), Array.from({ length: rows }, (_, i) => next - 1 - i)), 10_000);
+  }
+});
+
+test('erased data leaves open dialogs, and the hint of a search', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'patients', partitions: 1, configs: eventStore });
+  await cluster.stela(['queue', 'create', 'caller', '--topic', 'patients', '--dead-letters', 'dlq.patients']);
+  const data = { street: 'secret street' };
+  await cluster.api('POST', '/topics/patients/streams/ada', [event('e1', 'moved', { data })]);
+  await cluster.stela(['queue', 'receive', 'caller', '-n', '1', '--reject']);
+  await cluster.api('POST', '/topics/patients/streams/ada', [event('e2', 'moved', { data })]);
+  const [job, letter, search] = [await open(t), await open(t), await open(t)];
+  for (const [tab, topic, action] of /** @type {const} */ ([[job, 'patients', 'Cancel'], [letter, 'dlq.patients', 'Discard']])) {
+    await tab.visit('queue', { name: 'caller', topic });
+    await tab.press(action);
+  }
+  await job.waitFor(job.page.getByRole('dialog').getByText('secret street'));
+  await letter.waitFor(letter.page.getByRole('dialog').locator('pre'));
+  await search.visit('topic', { name: 'patients', field: 'street=elsewhere' });
+  await search.sees('secret street');
+  await cluster.api('DELETE', '/topics/patients/streams/ada?before=end&erase=true');
+  await Promise.all([job, letter, search].map((tab) => loses(tab, /secret street/)));
 });
 
 test('erased data leaves every open page', async (t) => {
@@ -162,6 +243,41 @@ test('a pasted id is found without its spaces, unless a key has them', async (t)
   await tab.sees(/^order-1$/);
   await tab.visit('story', { id: 'order-2 ' });
   await tab.sees('padded');
+});
+
+test('searches understand an exact key, spaces in a header and a Unix time', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'customers', partitions: 6, configs: eventStore });
+  const seconds = Math.floor(Date.now() / 1000) - 60;
+  const time = new Date(1000 * seconds - 1);
+  const others = Array.from({ length: 1000 }, (_, n) => ({ key: `cust-1${n}`, value: 'other', time }));
+  await cluster.api('POST', '/topics/customers/records', others);
+  const headers = [{ name: 'ce_type', value: 'mail.sent' }, { name: 'origin', value: 'web' }];
+  await cluster.api('POST', '/topics/customers/records', [{ key: 'cust-1', value: null, headers, time: new Date(1000 * seconds) }]);
+  const tab = await open(t);
+  for (const prefix of ['cust-1', 'cust-12', 'cust-13']) {
+    await tab.visit('streams', { topic: 'customers', prefix });
+    assert.equal(await tab.page.locator('tbody a').first().innerText(), prefix);
+    assert.equal(await tab.page.getByRole('link', { name: prefix, exact: true }).count(), 1);
+  }
+  for (const query of /** @type {Record<string, string>[]} */ ([{ header: 'origin = web' }, { at: String(seconds), order: 'oldest' }])) {
+    await tab.visit('topic', { name: 'customers', ...query });
+    await tab.sees(/^no data$/);
+    assert.deepEqual(await tab.page.locator('.record .key').allInnerTexts(), ['cust-1']);
+  }
+});
+
+test('the dialog that deletes a topic names its readers', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'wanted', partitions: 1 });
+  await cluster.api('PUT', '/groups/archive/offsets', { topic: 'wanted', partitions: [{ partition: 0, to: 0 }] });
+  await cluster.api('PUT', '/queues/idle', { topics: ['wanted'] });
+  const consumer = cluster.kafka('billing').consumer({ groupId: 'billing', maxWaitTimeInMs: 100 });
+  t.after(() => consumer.disconnect());
+  await consumer.subscribe({ topic: 'wanted' });
+  await consumer.run({ eachMessage: () => Promise.resolve() });
+  const tab = await open(t);
+  await tab.visit('topic', { name: 'wanted' });
+  await tab.press('Delete');
+  await tab.sees('Groups that are reading it: billing.', 'lose their offsets: archive.', 'The queue idle reads this topic.');
 });
 
 test('a dead letter without a copy links to its message, and an unknown schema is named', async (t) => {

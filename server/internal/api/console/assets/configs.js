@@ -8,6 +8,7 @@ import { reload } from './page.js';
 import { emptyState, listing } from './parts.js';
 import { Problem } from './request.js';
 import { changeNotice, replicasCheck } from './topics.js';
+import { meaningOf, review } from './units.js';
 import { badge, field, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -17,19 +18,6 @@ import { badge, field, notice } from './widgets.js';
 
 // A longer value is no limit or policy, and might not fit into a URL.
 const maxLimitLength = 1000;
-
-/**
- * Returns a number of milliseconds or bytes in units for people, or '' for any other value.
- * @param {string} name
- * @param {string} value
- */
-function meaningOf(name, value) {
-  const format = name.endsWith('.ms') ? duration : name.endsWith('.bytes') ? bytes : undefined;
-  if (!format || !/^[-+]?\d+$/.test(value)) return '';
-  const n = Number(value);
-  if (n >= 2 ** 62 || (n === -1 && name.includes('retention'))) return 'no limit';
-  return n >= 0 ? format(n) : '';
-}
 
 /**
  * Returns the value of a config for a table.
@@ -79,9 +67,9 @@ function editConfig({ name, partitions }, setting) {
     action: 'Save',
     async preview(signal) {
       const text = wanted();
-      const meaning = meaningOf(setting.name, text ?? '');
-      const warnings = await warningsOf(name, { config: setting.name, ...(text !== null && { value: text }) }, signal);
-      return { content: [meaning && h('p', {}, `${shorten(text ?? '', 30)} means `, h('b', {}, meaning), '.'), ...warnings], isHarmless: warnings.length === 0 };
+      const { meanings, warnings } = review([[setting.name, text ?? '']]);
+      warnings.push(...await warningsOf(name, { config: setting.name, ...(text !== null && { value: text }) }, signal));
+      return { content: [meanings, warnings], isHarmless: warnings.length === 0 };
     },
     async submit() {
       const configs = { [setting.name]: wanted() };

@@ -20,7 +20,12 @@ import { button, errorNotice, field, form } from './widgets.js';
  * @property {(signal: AbortSignal) => Promise<Preview | undefined>} [preview] says what the change would do now, or
  *   returns undefined while the input is incomplete. The button works only while its result is current.
  */
-/** @typedef {{ content: Child, isHarmless?: boolean }} Preview A harmless change needs no confirmation. */
+/**
+ * @typedef {object} Preview
+ * @property {Child} content
+ * @property {boolean} [isHarmless] spares the confirmation
+ * @property {boolean} [isImpossible] disables the button
+ */
 
 const previewInterval = 2000;
 
@@ -57,7 +62,7 @@ export function openDialog({ title, content, action, dismiss = 'Cancel', submit,
       patch(shown, result?.content);
     }, () => {
       if (signal.aborted) return;
-      isReady = result !== undefined && freshness.isCurrent;
+      isReady = result !== undefined && !result.isImpossible && freshness.isCurrent;
       if (result) mustConfirm = phrase !== undefined && !result.isHarmless;
       update();
     });

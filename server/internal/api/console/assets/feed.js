@@ -109,8 +109,19 @@ export class Feed {
     this.#undecodedRecords += page.undecodedRecords ?? 0;
     if (page.undecoded) patch(this.#undecoded, undecodedNotice(page.undecoded, this.#undecodedRecords));
     if (page.records.length > 0 || this.#list.childElementCount > 0) this.#hint.replaceChildren();
-    else if (page.hint) patch(this.#hint, notice('warn', 'The field has not matched.', page.hint));
+    else if (page.hint) this.#showHint(page.hint, page.revision);
     return page;
+  }
+
+  /**
+   * @param {string} hint may quote a record
+   * @param {string} revision
+   */
+  #showHint(hint, revision) {
+    if (this.#hint.textContent.endsWith(hint)) return;
+    const row = notice('warn', 'The field has not matched.', hint);
+    show(this.#hint, row);
+    this.#shown.addQuote({ topic: this.#topic, revision, row });
   }
 
   /** Reads until it has another page of records, the topic ends or the user cancels. */
@@ -123,6 +134,7 @@ export class Feed {
         this.#showProgress();
         const place = this.#next ? { after: this.#next, offset: '', time: '' } : {};
         const page = await persist(signal, this.#report, () => this.#read({ ...place, limit: wanted }, signal));
+        signal.throwIfAborted(); // The tail may have dropped the row that this page continues.
         this.#newest ||= page.start;
         [this.#next, this.#remaining] = [page.next, page.remaining];
         this.#scanned += page.scanned;

@@ -80,13 +80,23 @@ function valueOf(job) {
 function cancel(name, topic, job) {
   const isLetter = job.state === 'dead';
   const action = isLetter ? 'Discard dead letter' : 'Cancel message';
+  const { partition, offset } = job;
+  const route = path`/topics/${topic}/queues/${name}/messages`;
+  const effect = isLetter ? 'No redrive will return this letter.' : 'This queue will not deliver the message.';
   openDialog({
-    title: `${action} ${job.partition} / ${count(job.offset)}`,
-    content: [h('pre', {}, valueOf(job)), h('p', {}, isLetter ? 'No redrive will return this letter.' : 'This queue will not deliver the message.', ' The topic keeps the record.')],
+    title: `${action} ${partition} / ${count(offset)}`,
+    content: h('p', {}, effect, ' The topic keeps the record.'),
+    // The message is read again, so that the dialog does not keep data that is erased while it is open.
+    async preview(signal) {
+      /** @type {{ messages: Job[] }} */
+      const { messages: [current] } = await get(route, { partition, offset, limit: 1 }, signal);
+      if (current?.partition === partition && current.offset === offset) return { content: h('pre', {}, valueOf(current)) };
+      return { content: notice('info', 'This message has left the queue.'), isImpossible: true };
+    },
     action,
     dismiss: 'Keep it',
     async submit() {
-      await change('DELETE', path`/topics/${topic}/queues/${name}/messages/${String(job.partition)}/${String(job.offset)}`);
+      await change('DELETE', route + path`/${String(partition)}/${String(offset)}`);
       reload(notice('good', isLetter ? 'The dead letter is discarded.' : 'The message is cancelled.'));
     },
   });

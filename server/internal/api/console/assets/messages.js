@@ -9,7 +9,7 @@ import { href, navigate } from './page.js';
 import { emptyState, progress, save } from './parts.js';
 import { recordRow } from './record.js';
 import { request } from './request.js';
-import { parseStart, timeExamples } from './start.js';
+import { localTime, parseStart, timeExamples } from './start.js';
 import { button, errorNotice, field, form, notice, select } from './widgets.js';
 
 /** @import { Query } from './api.js' */
@@ -120,7 +120,7 @@ function linkTarget(page, topic, query) {
  */
 function zoneNote(page) {
   const zone = page.parameter('zone');
-  return zone && zone !== parseStart(page.parameter('at')).zone && notice('info', `This search was made in the time zone UTC${shorten(zone, 10)}.`, 'That zone applies unless its time names another.');
+  return zone && zone !== localTime(page.parameter('at')).zone && notice('info', `This search was made in the time zone UTC${shorten(zone, 10)}.`, 'That zone applies unless its time names another.');
 }
 
 /**
@@ -130,7 +130,8 @@ function zoneNote(page) {
  */
 function queryOf(page, topic) {
   const [text, key, header, partition, at, order] = ['text', 'key', 'header', 'partition', 'at', 'order'].map((name) => page.parameter(name));
-  const start = parseStart(at ?? '');
+  const chosen = partition || topic.partitions.length === 1 ? topic.partitions[Number(partition)] : undefined;
+  const start = parseStart(at ?? '', chosen?.nextOffset ?? 0);
   // The zone goes into the URL, so that a shared search finds the same records everywhere.
   if (start.zone) page.remember('zone', (start.zone = page.parameter('zone') || start.zone));
   if (start.offset && !partition && topic.partitions.length > 1) throw new Error('Each partition has its own offsets, so choose a partition too');
@@ -154,7 +155,7 @@ function searchForm(page, topic) {
     order: select([['', 'Newest first'], ['oldest', 'Oldest first']], page.parameter('order')),
   };
   Object.assign(fields.partition, { min: 0, max: topic.partitions.length - 1 });
-  fields.at.title = `An offset, or a time such as ${timeExamples}`;
+  fields.at.title = `An offset, or a time such as ${timeExamples} or @1795341600`;
   // A user who jumps to a place usually wants to read on from there.
   fields.at.oninput = () => (fields.order.value = fields.at.value ? 'oldest' : '');
   const problem = h('div');

@@ -40,12 +40,14 @@ function jobLink(record) {
  */
 export function absenceOf(record) {
   if (headerOf(record, /^ce_erased$/) === 'true') return 'erased';
-  return record.key === null && jobLink(record) ? 'dead letter' : 'tombstone';
+  if (record.key === null && jobLink(record)) return 'dead letter';
+  return headerOf(record, /^ce[-_]type$/) ? 'no data' : 'tombstone';
 }
 
 const absences = {
   erased: 'The data of this record was erased.',
   'dead letter': 'This dead letter has no copy of its message. The link below leads to the message.',
+  'no data': 'This event has no data. In a compacted topic, such a record deletes its key.',
   tombstone: 'This is a tombstone: a record without a value. In a compacted topic, it deletes its key.',
 };
 

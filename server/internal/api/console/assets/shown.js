@@ -18,6 +18,8 @@ import { notice } from './widgets.js';
  *   page and returns it, or only removes the old one if the record is gone
  */
 
+/** @typedef {Pick<Shown, 'topic' | 'revision' | 'row'>} Quote A text with data from an unknown record of a topic. */
+
 const interval = 1000;
 const offsetsPerRead = 200;
 
@@ -31,6 +33,8 @@ export class ShownRecords {
   #clip;
   /** @type {Shown[]} */
   #all = [];
+  /** @type {Quote[]} */
+  #quotes = [];
 
   /**
    * @param {Page} page
@@ -47,12 +51,24 @@ export class ShownRecords {
     this.#all.push(shown);
   }
 
+  /**
+   * Removes a quote after any erasure in its topic, because its record cannot be read again.
+   * @param {Quote} quote
+   */
+  addQuote(quote) {
+    this.#quotes.push(quote);
+  }
+
   /** @param {(record: StoredRecord) => boolean} isGone */
   remove(isGone) {
     for (const shown of this.#all) if (isGone(shown.record)) shown.replace(undefined);
   }
 
   async #check() {
+    this.#quotes = this.#quotes.filter((quote) => quote.row.isConnected);
+    for (const { topic, revision, row } of this.#quotes) {
+      if ((await this.#revisionOf(topic)) !== revision) row.remove();
+    }
     this.#all = this.#all.filter((shown) => shown.row.isConnected);
     for (const [topic, all] of Map.groupBy(this.#all, (shown) => shown.topic)) {
       const revision = await this.#revisionOf(topic);

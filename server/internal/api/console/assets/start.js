@@ -12,7 +12,7 @@ const maxTimeLength = 200;
  * @param {string} text
  */
 export function localTime(text) {
-  if (/^\d{13,19}$/.test(text)) return { time: text, zone: '+00:00' }; // A Unix time does not start with a year.
+  if (/^@?\d{10,19}(\.\d{1,9})?$/.test(text)) return { time: text, zone: '+00:00' }; // A Unix time does not start with a year.
   // The offset depends on the season, so it is taken on the day of the text.
   const clock = /\d\d:\d\d/.exec(text)?.[0] ?? '00:00';
   const day = /^(\d{4})\D?(\d\d?)\D?(\d\d?)/.exec(text)?.slice(1).map((part) => part.padStart(2, '0')).join('-');
@@ -23,10 +23,12 @@ export function localTime(text) {
 /**
  * Returns the parameters for an offset, which may have separators as the console prints it, or for a time.
  * @param {string} text
+ * @param {number} nextOffset of the chosen partition, or 0 without one
  * @returns {{offset?: string, time?: string, zone?: string}}
  */
-export function parseStart(text) {
+export function parseStart(text, nextOffset) {
   if (text === '') return {};
-  const isOffset = /^\d[\d,]*$/.test(text) && !/^\d{13,}$/.test(text); // Thirteen digits are milliseconds since 1970.
-  return isOffset ? { offset: text.replaceAll(',', '') } : localTime(text);
+  // A Unix time has ten digits or more, and few partitions have such offsets.
+  const isUnixTime = /^\d{10,}$/.test(text) && text.length > String(nextOffset).length;
+  return /^\d[\d,]*$/.test(text) && !isUnixTime ? { offset: text.replaceAll(',', '') } : localTime(text);
 }

@@ -32,59 +32,69 @@ export function streamView(page) {
   });
   setTitle(false);
   const [list, footer] = [h('div', { class: 'records' }), h('div')];
+  const more = moreButton(() => loadOlder().then(() => page.report(undefined), page.report));
   page.show(withHeadings(['Time', 'Version', 'Type', 'Data'], list), footer);
   // The newest version in the list, and the topic and history in which it was counted.
   let [version, origin] = [-1, ''];
+  let rowsToKeep = maxRows;
+  /** The oldest version in the list, or NaN if the list is empty. */
+  const oldest = () => Number(list.lastElementChild?.getAttribute('data-version') ?? NaN);
   /** @param {StreamEvent} event */
   const rowOf = (event) => eventRow(page, topic, event);
   /** @param {Query} query Only an event's record has its data exactly as it is stored. */
-  const read = (query) => request(urlOf(route, query), { signal: page.signal, headers: { Prefer: 'records' } });
-
-  /**
-   * Adds older events, and returns the stream's version.
-   * @param {number | 'end'} from
-   */
-  async function loadOlder(from) {
-    const response = await read({ direction: 'backward', from, limit: pageSize });
+  async function read(query) {
+    const response = await request(urlOf(route, query), { signal: page.signal, headers: { Prefer: 'records' } });
     /** @type {StreamEvent[]} */
     const events = await response.json();
-    if (from === 'end') origin = originOf(response);
-    list.append(...events.map(rowOf));
-    offerOlder(Number(events.at(-1)?.sequence ?? 0), Number(response.headers.get('Stream-Start')));
-    return Number(response.headers.get('Stream-Version'));
+    const [start, end] = [Number(response.headers.get('Stream-Start')), Number(response.headers.get('Stream-Version'))];
+    return { events, start, end, origin: originOf(response) };
   }
 
-  /** @type {(oldest: number, start: number) => void} */
-  function offerOlder(oldest, start) {
+  /** Adds the events before the oldest row. */
+  async function loadOlder() {
+    // New events must not push out the rows that the user has asked for.
+    rowsToKeep = list.childElementCount + pageSize + maxRows;
+    const before = oldest();
+    const older = await read({ direction: 'backward', from: before - 1, limit: pageSize });
+    // The list may have started over or lost rows during the read, and then these events do not continue it.
+    if (oldest() !== before || older.origin !== origin) return;
+    list.append(...older.events.map(rowOf));
+    offerOlder(older.start);
+  }
+
+  /** @param {number} start the first version that the stream still has */
+  function offerOlder(start) {
     const truncated = start > 0 && h('small', {}, `The events before version ${start} are truncated.`);
-    show(footer, oldest > start ? moreButton(() => loadOlder(oldest - 1).then(() => page.report(undefined), page.report)) : truncated);
+    // Inserting the button again would lose its focus, and a click that has begun.
+    if (!(oldest() > start)) patch(footer, truncated);
+    else if (!more.isConnected) show(footer, more);
   }
 
   /** Replaces the list with the newest events. */
   async function restart() {
     show(list);
-    version = -1;
-    version = await loadOlder('end').catch((/** @type {unknown} */ error) => {
+    more.remove();
+    [version, rowsToKeep] = [-1, maxRows];
+    try {
+      const newest = await read({ direction: 'backward', from: 'end', limit: pageSize });
+      [version, origin] = [Number(newest.events[0]?.sequence ?? newest.end), newest.origin];
+      show(list, newest.events.map(rowOf));
+      offerOlder(newest.start);
+    } catch (error) {
       if (!(error instanceof Problem && error.kind === 'no-stream')) throw error;
       patch(footer, emptyState('The stream has no events yet. They appear here as soon as they are appended.'));
-      return -1;
-    });
+    }
   }
 
   /** Adds the new events, and reports whether they continue the list. */
   async function loadNewer() {
-    const response = await read({ from: version + 1, limit: maxRows });
+    const newer = await read({ from: version + 1, limit: maxRows });
     // A truncation or an erasure hides events that the list may have.
-    if (Number(list.lastElementChild?.getAttribute('data-version')) < Number(response.headers.get('Stream-Start'))) return false;
-    if (originOf(response) !== origin || Number(response.headers.get('Stream-Version')) > version + maxRows) return false;
-    for (const event of /** @type {StreamEvent[]} */ (await response.json())) {
-      list.prepend(rowOf(event));
-      version = Number(event.sequence);
-      if (list.childElementCount > maxRows) {
-        list.lastElementChild?.remove();
-        offerOlder(Number(list.lastElementChild?.getAttribute('data-version')), 0);
-      }
-    }
+    if (oldest() < newer.start || newer.origin !== origin || newer.end > version + maxRows) return false;
+    list.prepend(...newer.events.map(rowOf).reverse());
+    version = Number(newer.events.at(-1)?.sequence ?? version);
+    while (list.childElementCount > rowsToKeep) list.lastElementChild?.remove();
+    offerOlder(newer.start);
     return true;
   }
 

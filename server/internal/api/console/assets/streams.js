@@ -1,10 +1,11 @@
 // The streams of an event store.
 
-import { get, path } from './api.js';
+import { get, path, urlOf } from './api.js';
 import { h, patch, show } from './dom.js';
 import { count } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState } from './parts.js';
+import { Problem, request } from './request.js';
 import { storyForm } from './story.js';
 import { listTopics } from './topics.js';
 import { button, field, form, section, select, table } from './widgets.js';
@@ -36,11 +37,13 @@ export async function streamsView(page) {
   const refresh = async (signal) => {
     /** @type {Stream[]} */
     const streams = [];
+    const exact = await findStream(topic, page.parameter('prefix'), signal);
+    if (exact) streams.push(exact);
     let [after, wanted] = ['', pages];
     do {
       /** @type {{ streams: Stream[], next?: string }} */
       const found = await get(path`/topics/${topic}/streams`, { prefix: page.parameter('prefix'), after }, signal);
-      streams.push(...found.streams);
+      streams.push(...found.streams.filter((s) => s.keyBase64 || s.key !== exact?.key));
       after = found.next ?? '';
     } while (after && --wanted > 0);
     if (streams.length === 0 && page.searchTrimmed('prefix')) return;
@@ -60,4 +63,24 @@ export async function streamsView(page) {
     page.poll(5000, () => refresh(signal), signal);
   }
   loadMore();
+}
+
+/**
+ * Returns the stream with exactly this key. A list is ordered by partition, and may have it on any page.
+ * @param {string} topic
+ * @param {string} key
+ * @param {AbortSignal} signal
+ * @returns {Promise<Stream | undefined>}
+ */
+async function findStream(topic, key, signal) {
+  if (key === '') return undefined;
+  try {
+    const url = urlOf(path`/topics/${topic}/streams/${key}`, { direction: 'backward', from: 'end', limit: 1 });
+    const { headers } = await request(url, { method: 'HEAD', signal });
+    return { key, version: Number(headers.get('Stream-Version')) };
+  } catch (error) {
+    // The list explains what is wrong with the topic or the key.
+    if (error instanceof Problem) return undefined;
+    throw error;
+  }
 }

@@ -14,7 +14,7 @@ import { changeNotice, recordCount, topicBadges, topicSize } from './topics.js';
 import { badge, button, field, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
-/** @import { Partition, Queue, QueueSummary, Topic } from './types.js' */
+/** @import { GroupSummary, Partition, Queue, QueueSummary, Topic } from './types.js' */
 /** @import { Column } from './widgets.js' */
 /** @typedef {{ element: Node, update?: (topic: Topic) => void }} Tab */
 
@@ -68,9 +68,28 @@ async function queueLosses(topic, signal) {
     /** @type {Queue} */
     const { partitions } = await get(path`/queues/${name}`, {}, signal);
     const backlog = partitions.filter((p) => p.topic === topic).reduce((sum, p) => sum + p.backlog, 0);
-    if (backlog > 0) texts.push(`The queue ${shorten(name)} loses ${plural(backlog, 'unsettled message')}.`);
+    const loss = backlog > 0 ? `loses ${plural(backlog, 'unsettled message')}` : 'reads this topic';
+    texts.push(`The queue ${shorten(name)} ${loss}.`);
   }
   return texts;
+}
+
+/**
+ * Names the groups that read a topic, and those that have stopped.
+ * @param {string} topic
+ * @param {AbortSignal} signal
+ */
+async function groupLosses(topic, signal) {
+  /** @type {{ groups: GroupSummary[] }} */
+  const { groups } = await get('/groups', {}, signal);
+  const readers = groups.filter((group) => group.topics?.includes(topic));
+  /** @type {(label: string, some: GroupSummary[]) => string[]} */
+  const name = (label, some) => (some.length > 0 ? [`${label}: ${shorten(some.map((g) => g.name).join(', '), 600)}.`] : []);
+  return [
+    ...name('Groups that are reading it', readers.filter((group) => group.members)),
+    ...name('Stopped groups that lose their offsets', readers.filter((group) => !group.members)),
+    ...name('Groups whose topics you may not see', groups.filter((group) => group.members === undefined)),
+  ];
 }
 
 /** @param {Topic} topic */
@@ -81,7 +100,10 @@ function deleteTopic({ name }) {
     async preview(signal) {
       /** @type {Topic} */
       const { summary } = await get(path`/topics/${name}`, {}, signal);
-      const losses = await queueLosses(name, signal).catch(() => ['The unsettled messages of its queues could not be counted.']);
+      const losses = (await Promise.all([
+        groupLosses(name, signal).catch(() => ['The groups that read it could not be listed.']),
+        queueLosses(name, signal).catch(() => ['The unsettled messages of its queues could not be counted.']),
+      ])).flat();
       return { content: [h('p', {}, `The topic has ${plural(summary.records, 'record')}.`), ...losses.map((text) => notice('warn', text))] };
     },
     confirm: name,

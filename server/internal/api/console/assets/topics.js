@@ -6,6 +6,7 @@ import { h } from './dom.js';
 import { bytes, count, plural } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, listing } from './parts.js';
+import { review } from './units.js';
 import { badge, button, field, notice, select } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -105,7 +106,14 @@ function createTopic() {
   openDialog({
     title: 'Create a topic',
     content: [field('Name', name), field('Partitions', partitions), field('Kind', kind), field('Configs', configs, 'One name=value on each line.')],
+    confirm: 'create',
     action: 'Create',
+    async preview() {
+      // A line that is still being typed is no error yet.
+      const complete = configs.value.split('\n').filter((line) => line.includes('=')).join('\n');
+      const { meanings, warnings } = review([...new Map(parsePairs(complete))]);
+      return { content: [meanings, warnings], isHarmless: warnings.length === 0 };
+    },
     async submit() {
       const topic = {
         name: name.value.trim(),
