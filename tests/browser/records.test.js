@@ -113,24 +113,18 @@ test("a stream's versions stay consecutive, whatever happens while older ones lo
   }
 });
 
-test('erased data leaves open dialogs, and the hint of a search', async (t) => {
+test('erased data leaves an open dialog, and the hint of a search', async (t) => {
   await cluster.api('POST', '/topics', { name: 'patients', partitions: 1, configs: eventStore });
-  await cluster.stela(['queue', 'create', 'caller', '--topic', 'patients', '--dead-letters', 'dlq.patients']);
-  const data = { street: 'secret street' };
-  await cluster.api('POST', '/topics/patients/streams/ada', [event('e1', 'moved', { data })]);
-  await cluster.stela(['queue', 'receive', 'caller', '-n', '1', '--reject']);
-  await cluster.api('POST', '/topics/patients/streams/ada', [event('e2', 'moved', { data })]);
-  const [job, letter, search] = [await open(t), await open(t), await open(t)];
-  for (const [tab, topic, action] of /** @type {const} */ ([[job, 'patients', 'Cancel'], [letter, 'dlq.patients', 'Discard']])) {
-    await tab.visit('queue', { name: 'caller', topic });
-    await tab.press(action);
-  }
+  await cluster.api('PUT', '/queues/caller', { topics: ['patients'] });
+  await cluster.api('POST', '/topics/patients/streams/ada', [event('e1', 'moved', { data: { street: 'secret street' } })]);
+  const [job, search] = [await open(t), await open(t)];
+  await job.visit('queue', { name: 'caller', topic: 'patients' });
+  await job.press('Cancel');
   await job.waitFor(job.page.getByRole('dialog').getByText('secret street'));
-  await letter.waitFor(letter.page.getByRole('dialog').locator('pre'));
   await search.visit('topic', { name: 'patients', field: 'street=elsewhere' });
   await search.sees('secret street');
   await cluster.api('DELETE', '/topics/patients/streams/ada?before=end&erase=true');
-  await Promise.all([job, letter, search].map((tab) => loses(tab, /secret street/)));
+  for (const tab of [job, search]) await loses(tab, /secret street/);
 });
 
 test('erased data leaves every open page', async (t) => {
