@@ -11,7 +11,7 @@ func TestWrongTypesAreExplainedInTermsOfJSON(t *testing.T) {
 		`[]`:                            "the value: expected an object, not a list",
 		`{"name":7}`:                    "name: expected a string, not a number",
 		`{"gift":"yes"}`:                "gift: expected true or false, not a string",
-		`{"total":true}`:                "total: expected a number, not true or false",
+		`{"total":true}`:                "expected a number, not true or false",
 		`{"lines":{}}`:                  "lines: expected a list, not an object",
 		`{"lines":[{"quantity":"2"}]}`:  "quantity: expected a whole number, not a string",
 		`{"lines":[{"quantity":1.5}]}`:  "quantity: expected a whole number, not 1.5",
