@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -31,10 +30,10 @@ const (
 // only a copy of the database's checkpoint, for Service.Read and the checks of the log's history.
 type externalStore struct {
 	*env
-	topics  *topicView
-	shared  *sharedLog
-	folded  *progress.Position
-	excused *atomic.Bool // see Service.excused
+	topics   *topicView
+	shared   *sharedLog
+	folded   *progress.Position
+	standing *externalStanding
 
 	database external.Store // set by open; routes wait for session.ready
 	copyMu   sync.Mutex     // guards writes of the copy
@@ -53,6 +52,7 @@ func (s *externalStore) close() error {
 // retry repeats a call of the store until it succeeds, and shows its error in the status.
 func (s *externalStore) retry(ctx context.Context, call func() error) error {
 	return retry.Forever(ctx, 2*retryBackoff, func() (bool, error) {
+		defer s.excuseIfSlow()()
 		err := call()
 		switch {
 		case err == nil:
@@ -60,10 +60,10 @@ func (s *externalStore) retry(ctx context.Context, call func() error) error {
 			return true, nil
 		case ctx.Err() != nil, errors.Is(err, external.ErrReplaced):
 			return true, s.reopen(ctx, err)
-		case errors.As(err, new(external.Mistake)):
+		case errors.As(err, new(external.Mistake)) && !s.standing.caughtUp.Load():
 			return true, fmt.Errorf("%s: %w", s.definition.Name, err)
-		case errors.As(err, new(external.Outage)):
-			s.excused.Store(true)
+		case !errors.As(err, new(external.Blocker)):
+			s.standing.excused.Store(true)
 		}
 		err = fmt.Errorf("%w: waiting for PostgreSQL: %s", ErrNotReady, strings.Join(strings.Fields(err.Error()), " "))
 		if before := s.notices.trouble.Swap(&err); before == nil || (*before).Error() != err.Error() {
@@ -73,9 +73,23 @@ func (s *externalStore) retry(ctx context.Context, call func() error) error {
 	})
 }
 
+// excuseIfSlow treats a call that does not return as trouble, such as one that waits for a lock or a standby.
+func (s *externalStore) excuseIfSlow() (returned func()) {
+	notice := new("waiting for PostgreSQL: a transaction has run for more than " + externalTimeout.String())
+	timer := time.AfterFunc(externalTimeout, func() {
+		s.notices.attention.Store(notice)
+		s.standing.excused.Store(true)
+	})
+	return func() {
+		timer.Stop()
+		s.notices.attention.CompareAndSwap(notice, nil)
+	}
+}
+
 // reopen returns the error that makes the service start a new session.
 func (s *externalStore) reopen(ctx context.Context, cause error) error {
 	if ctx.Err() == nil {
+		s.standing.excused.Store(true)
 		s.logger.Warn("continuing at the database's checkpoint", "service", s.definition.Name, "error", cause)
 	}
 	_ = sleep.For(ctx, retryBackoff)
@@ -91,6 +105,9 @@ func (s *externalStore) open(ctx context.Context) error {
 		}
 		return err
 	}); err != nil {
+		return err
+	}
+	if err := s.retry(ctx, func() error { return s.standing.refresh(ctx, s.database) }); err != nil {
 		return err
 	}
 	var at external.Checkpoint
@@ -197,14 +214,23 @@ func (s *externalStore) watch(ctx context.Context) error {
 		if _, err := s.refresh(ctx); err != nil {
 			return s.reopen(ctx, err)
 		}
+		_ = s.standing.refresh(ctx, s.database) // The last result ages, which the status shows.
 	}
 	return context.Cause(ctx)
 }
 
 // tend also publishes the version. Its errors do not stop the fold, so they only go into the status.
 func (s *externalStore) tend(ctx context.Context) error {
-	defer s.excused.Store(true)
-	if err := cmp.Or(s.followDrops(ctx), s.retryParked(ctx), s.database.Publish(ctx)); err == nil || ctx.Err() != nil {
+	defer s.excuseIfSlow()()
+	err := cmp.Or(s.followDrops(ctx), s.retryParked(ctx), s.database.Publish(ctx))
+	if s.standing.ready() != nil { // The version may just have taken over.
+		err = cmp.Or(err, s.standing.refresh(ctx, s.database))
+	}
+	if ctx.Err() == nil {
+		s.standing.caughtUp.Store(true)
+		s.standing.excused.Store(true)
+	}
+	if err == nil || ctx.Err() != nil {
 		s.notices.attention.Store(nil)
 	} else if before := s.notices.attention.Swap(new(err.Error())); before == nil || *before != err.Error() {
 		s.logger.Warn("the read model needs attention", "service", s.definition.Name, "error", err)

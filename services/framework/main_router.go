@@ -108,15 +108,15 @@ func (o *router) serve(r *web.Request, route string) error {
 	return web.NewProblem(http.StatusBadRequest, "%s has several components; add ?component= with one of %s", o.name, strings.Join(o.names, ", "))
 }
 
-// serveReady leaves out the components that an outage of PostgreSQL holds up, unless that is all of them.
-// Every instance shares that outage, so a load balancer would have none left for the other components.
+// serveReady leaves out the components that trouble in PostgreSQL holds up, unless that is all of them.
+// Every instance shares that trouble, so a load balancer would have none left for the other components.
 func (o *router) serveReady(r *web.Request) error {
 	var reasons []string
 	blocked := false
 	for i, component := range o.services {
 		if err := component.Ready(); err != nil {
 			reasons = append(reasons, o.names[i]+": "+err.Error())
-			blocked = blocked || !component.excused.Load()
+			blocked = blocked || !component.standing.isExcused()
 		}
 	}
 	if blocked || len(reasons) == len(o.services) {

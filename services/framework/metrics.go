@@ -36,6 +36,8 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "stela_service_parked_events", "Parked events and the events queued behind them.", status.Parked)
 	m.Add("gauge", "stela_service_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
+	m.Add("gauge", "stela_service_unfolded_view_seconds",
+		"Time since an instance was known to fold the published views in PostgreSQL.", status.UnfoldedViewSeconds)
 	s.addSkippedMetrics(m)
 	for _, counter := range []struct {
 		name, help string

@@ -98,6 +98,9 @@ type Status struct {
 	LostInputStreams int `json:"lostInputStreams"`
 	// KeptAcrossBuilds says why the state may have been folded by another build. It is "" if this one has folded all of it.
 	KeptAcrossBuilds string `json:"keptAcrossBuilds,omitempty"`
+	// UnfoldedViewSeconds is the time since the published version of a read model in PostgreSQL was last
+	// known to have an instance. It stays below ten while one runs.
+	UnfoldedViewSeconds float64 `json:"unfoldedViewSeconds,omitempty"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -120,6 +123,9 @@ func (s *Service) Status(ctx context.Context) Status {
 	s.mu.RUnlock()
 	if err := s.Ready(); err != nil {
 		status.State, status.Detail = "catching up", err.Error()
+	}
+	if s.definition.external != nil {
+		s.standing.addTo(&status)
 	}
 	if current == nil {
 		if s.checking.Load() {

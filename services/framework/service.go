@@ -94,10 +94,8 @@ type Service struct {
 	mu      sync.RWMutex // guards session against being replaced while it is read from
 	session *session
 
-	rebuild rebuildStatus
-	// excused says that a read model in PostgreSQL no longer holds up its program's readiness, because it
-	// has caught up once or has met an outage.
-	excused atomic.Bool
+	rebuild  rebuildStatus
+	standing *externalStanding
 }
 
 // New returns a service with the routes of the operations API.
@@ -109,6 +107,7 @@ func New(definition Definition, config Config) *Service {
 		config.Topics = append(slices.Clip(config.Topics), definition.keys.Topic())
 	}
 	s := &Service{definition: definition, config: config.withDefaults(), id: rand.Text()}
+	s.standing = newExternalStanding()
 	s.web = web.NewServer("stela-"+definition.Name, s.config.Logger)
 	s.web.Protect(config.Guard)
 	s.web.Trace(config.Client.TracerProvider())
@@ -371,7 +370,7 @@ func (s *Service) Ready() error {
 		offsets, _ := s.session.folded.Current()
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}
-	err := cmp.Or(s.session.checkLag(), s.session.division.ready())
+	err := cmp.Or(s.session.checkLag(), s.session.division.ready(), s.standing.ready())
 	if reason := s.session.notices.stallReason(); err != nil && reason != "" {
 		return fmt.Errorf("%w: %s", err, reason)
 	}

@@ -94,7 +94,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	shared.inquiry = shared.newInquiry(member.workers)
 	member.backfills = &backfillLoop{env: e, shared: shared, queues: writer.queues}
 	folder.touch = member.touch
-	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
+	var rows store = &externalStore{env: e, standing: s.standing, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
 		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, rebuild: &s.rebuild, released: func() {
 			member.touchReleased()

@@ -167,6 +167,12 @@ func Alerts() []Alert {
 			"Its command 'status' says what holds it up. If it is only too slow, add instances.",
 		},
 		{
+			// One instance that sees the views folded is enough, since another may have lost its connection.
+			"StelaServiceViewsFrozen", "min by (job, service) (stela_service_unfolded_view_seconds) > 60", "5m", false,
+			"No instance has folded the views of {{ $labels.service }} for {{ $value | humanizeDuration }}.",
+			"Its command 'status' says what holds it up. New events and erasures do not reach the views meanwhile.",
+		},
+		{
 			"StelaServiceEventsParked", "max by (job, service) (stela_service_parked_events) > 0", "5m", false,
 			"Service {{ $labels.service }} has parked {{ $value }} events.", "Its command 'parked' lists them with their errors.",
 		},

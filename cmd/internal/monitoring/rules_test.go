@@ -70,6 +70,10 @@ func testSlowAlerts(t *testing.T) {
 			`stela_kafka_consumer_group_display_only{job="j",group="s"}`: "1x20", `stela_kafka_consumer_group_display_only{job="j",group="g"}`: "0x20",
 		}, "10m", "17m"},
 		{"StelaServiceLagging", series{"stela_service_lag_seconds" + a: "90x20", "stela_service_pending_call_seconds" + a: "90x10 0x10"}, "10m", "17m"},
+		{"StelaServiceViewsFrozen", series{ // At first, one instance still sees the views folded.
+			"stela_service_unfolded_view_seconds" + a: "0+60x20",
+			"stela_service_unfolded_view_seconds" + b: "3x10 63+60x10",
+		}, "12m", "17m"},
 		{"StelaServiceCallsFailing", series{"stela_service_failing_calls" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceEventsParked", series{"stela_service_parked_events" + a: "0 1 1 0x7 2x10"}, "9m", "17m"},
 		{"StelaServiceEventSkipped", series{"stela_service_foreign_event_offset" + a: "_x10 0x10"}, "9m", "13m"},

@@ -43,14 +43,28 @@ func runBatch(ctx context.Context, tx pgx.Tx, fill func(*Batch)) error {
 		b.prepared = map[string]*pgconn.StatementDescription{}
 		kept["prepared"] = b.prepared
 	}
-	if len(b.prepared) > maxPrepared {
+	if len(b.prepared) > maxPrepared || kept["stale"] != nil {
+		delete(kept, "stale")
 		clear(b.prepared)
 		b.err = b.conn.DeallocateAll(ctx)
 	}
+	isFresh := len(b.prepared) == 0
 	fill(b)
 	b.flush()
-	if b.wait(); hasCode(b.err, rejectedData...) {
+	b.wait()
+	switch {
+	case hasCode(b.err, rejectedData...):
 		return rejection{b.err}
+	case b.sendErr != nil && !hitsEveryEvent(b.sendErr):
+		if isFresh {
+			return rejection{b.err}
+		}
+		// The tables may have changed since a statement was prepared. The values are to blame only if it
+		// still prepares.
+		kept["stale"] = true
+		return errStale
+	case isWrongSQL(b.err):
+		return external.Blocker{Err: b.err}
 	}
 	return b.err
 }
@@ -67,7 +81,8 @@ func (b *Batch) Exec(sql string, arguments ...any) {
 	}
 	statement := b.prepare(sql)
 	if b.err == nil && invalid == nil && len(arguments) != len(statement.ParamOIDs) {
-		b.err = fmt.Errorf("a statement has %d parameters and %d arguments: %s", len(statement.ParamOIDs), len(arguments), sql)
+		const mismatch = "a statement has %d parameters and %d arguments: %s"
+		b.err = external.Blocker{Err: fmt.Errorf(mismatch, len(statement.ParamOIDs), len(arguments), sql)}
 	}
 	if b.err != nil {
 		return

@@ -23,6 +23,9 @@ func (s *store) connect(ctx context.Context, config *pgxpool.Config) (err error)
 		return err
 	}
 	config.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
+		if err := s.setEncoding(ctx, conn); err != nil {
+			return err
+		}
 		// With this isolation, a writer that has waited for the lock sees what the previous one has committed.
 		_, err := conn.Exec(ctx, `select set_config('default_transaction_isolation', 'read committed', false), set_config($1, $2, false),
 			set_config('search_path', concat_ws(',', $3::text, nullif(coalesce(nullif($4, ''), current_setting('search_path')), ''),

@@ -14,14 +14,16 @@ import (
 )
 
 // Fold implements external.Store. It finds a rejected event by halving the transaction, so that
-// the usual case needs no savepoints.
+// the usual case needs no savepoints. It also halves a transaction that may have met a timeout.
 func (s *store) Fold(ctx context.Context, from client.Offsets, events []external.Event) (at external.Checkpoint, err error) {
-	for size := len(events); len(events) > 0; {
-		size = min(size, len(events))
+	for size, limit := len(events), len(events); len(events) > 0; {
+		size = min(size, limit, len(events))
 		at, err = s.write(ctx, from, func(tx pgx.Tx, at *external.Checkpoint) error { return s.fold(ctx, tx, at, events[:size]) })
 		switch rejected := errors.As(err, new(rejection)); {
 		case err == nil:
 			from, events, size = at.Folded, events[size:], 2*size
+		case errors.Is(err, errInterrupted) && size > 1:
+			limit = size / 2
 		case rejected && size > 1:
 			size /= 2
 		case rejected && events[0].Reason == "":

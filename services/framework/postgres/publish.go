@@ -6,21 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/stela-db/stela/services/framework/internal/external"
 )
 
 const (
-	// rollbackAfter is how long the published version must have had no instance before a lower one
-	// takes its place.
-	rollbackAfter = time.Minute
-	// removeAfter is how long an unpublished version is kept without an instance. It must go at some
-	// time, since erasures no longer reach it.
-	removeAfter = time.Hour
 	// settleTime lets the instances of other versions reconnect after an outage, before they count as gone.
 	settleTime = 15 * time.Second
 	// overtakeTime bounds the pause of the old version's fold in one attempt to take over.
@@ -45,8 +40,9 @@ func (s *store) Publish(ctx context.Context) error {
 				return err
 			}
 			s.swept = time.Now()
-			return s.sweep(ctx, tx, removeAfter)
-		case published > own && (!settled || idle < rollbackAfter):
+			s.sweepErr = s.sweep(ctx, tx, removeAfter)
+			return nil
+		case published > own && (!settled || idle < external.GoneAfter):
 			return fmt.Errorf("version %d has taken over, so this instance can be stopped", published)
 		case published >= 0:
 			if err := s.overtake(ctx, tx, published); err != nil {
@@ -65,11 +61,31 @@ func (s *store) Publish(ctx context.Context) error {
 	if switched {
 		s.Logger.Info("published the version", "service", s.model.name, "version", own)
 	}
-	return err
+	if s.garbled.Load() {
+		return cmp.Or(err, s.sweepErr, errGarbled)
+	}
+	return cmp.Or(err, s.sweepErr)
+}
+
+// Views implements external.Store.
+func (s *store) Views(ctx context.Context, last external.Views) (external.Views, error) {
+	published, idle, err := versionIn(ctx, s.pool, s.model.name)
+	if err != nil {
+		return last, err
+	}
+	mayReconnect := last.HeldByOlder && time.Since(s.opened) <= settleTime
+	isLive := idle < external.GoneAfter || mayReconnect
+	isOlder := published >= 0 && published < s.model.config.Version
+	return external.Views{HeldByOlder: isOlder && isLive, FoldedAt: time.Now().Add(-idle)}, nil
+}
+
+// A querier is a transaction or a pool.
+type querier interface {
+	QueryRow(ctx context.Context, sql string, arguments ...any) pgx.Row
 }
 
 // versionIn returns the version that a schema has or shows, or -1, and for how long it has had no instance.
-func versionIn(ctx context.Context, tx pgx.Tx, schema string) (version int, idle time.Duration, err error) {
+func versionIn(ctx context.Context, tx querier, schema string) (version int, idle time.Duration, err error) {
 	var exists bool
 	err = tx.QueryRow(ctx, `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
 		where nspname = $1 and relname = 'stela_version')`, schema).Scan(&exists)
@@ -133,26 +149,4 @@ func (s *store) replaceViews(ctx context.Context, tx pgx.Tx, published int) erro
 		}
 	}
 	return s.applyRowSecurity(ctx, tx)
-}
-
-// RemoveVersions implements external.Store.
-func (s *store) RemoveVersions(ctx context.Context) error {
-	return s.changeSchemas(ctx, func(tx pgx.Tx) error { return s.sweep(ctx, tx, math.MinInt64) })
-}
-
-// sweep drops the schemas of unused versions and of interrupted rebuilds.
-func (s *store) sweep(ctx context.Context, tx pgx.Tx, maxIdle time.Duration) error {
-	rows, _ := tx.Query(ctx, `select nspname::text from pg_namespace where nspname ~ $1 and nspname <> $2`, s.model.schemaPattern(), s.schema)
-	schemas, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	for _, schema := range schemas {
-		version, idle, err := versionIn(ctx, tx, schema)
-		if err == nil && version >= 0 && idle > maxIdle {
-			s.Logger.Info("dropping an unused version", "service", s.model.name, "schema", schema)
-			_, err = tx.Exec(ctx, limitLockWait+"; drop schema "+quote(schema)+" cascade")
-		}
-		if err != nil {
-			return fmt.Errorf("drop the unused schema %s: %w", schema, err)
-		}
-	}
-	return err
 }

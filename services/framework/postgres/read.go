@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -12,8 +13,12 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
+// errRewritten says that a snapshot is older than a table's files, in which it therefore sees no rows.
+var errRewritten = errors.New("a table was rewritten during the query")
+
 // snapshot calls visit with one state of the rows and its checkpoint. The check is part of the
-// snapshot, so a query never sees a restored database that the instance has not noticed yet.
+// snapshot, so a query never sees a restored database that the instance has not noticed yet. It calls
+// visit again if a table was rewritten meanwhile.
 func (s *store) snapshot(ctx context.Context, least client.Offsets, visit func(pgx.Tx, external.Checkpoint) error) error {
 	var blameVisit bool
 	err := pgx.BeginTxFunc(ctx, s.queries, pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}, func(tx pgx.Tx) error {
@@ -21,14 +26,42 @@ func (s *store) snapshot(ctx context.Context, least client.Offsets, visit func(p
 		if err == nil {
 			err = s.check(&at, least)
 		}
-		if err == nil {
-			err = visit(tx, at)
-			blameVisit = err != nil && !tx.Conn().IsClosed()
+		if err != nil {
+			return err
 		}
+		err = visit(tx, at)
+		if session := tx.Conn().PgConn(); session.TxStatus() == inTransaction && !session.IsBusy() {
+			if err := s.checkRewrites(ctx, tx); err != nil {
+				return err
+			}
+		}
+		blameVisit = err != nil && !tx.Conn().IsClosed()
 		return err
 	})
+	if errors.Is(err, errRewritten) {
+		return s.snapshot(ctx, least, visit)
+	}
 	if err != nil && !blameVisit {
 		return fmt.Errorf("%w: %w", external.ErrUnavailable, err)
+	}
+	return err
+}
+
+// inTransaction is the status of a session whose transaction has not failed.
+const inTransaction = 'T'
+
+// checkRewrites returns errRewritten if ALTER TABLE, TRUNCATE or pg_repack has replaced a table that tx
+// has read. pg_class shows a table's file as of the snapshot, and pg_relation_filenode the present one.
+// Locking the tables before the snapshot would make every query wait for the rewrite of any table.
+func (s *store) checkRewrites(ctx context.Context, tx pgx.Tx) error {
+	var rewritten bool
+	err := tx.QueryRow(ctx, `select exists (select from pg_depend
+		where refclassid = 'pg_namespace'::regclass and refobjid = to_regnamespace($1) and classid = 'pg_class'::regclass
+		and case when pg_relation_filenode(objid) <> (select relfilenode from pg_class where oid = objid)
+			then objid in (select relation from pg_locks where pid = pg_backend_pid()) end)`,
+		quote(s.schema)).Scan(&rewritten)
+	if rewritten {
+		return errRewritten
 	}
 	return err
 }
@@ -50,7 +83,8 @@ func tables(ctx context.Context, tx pgx.Tx, schema string) ([]string, error) {
 func (s *store) Digest(ctx context.Context) (digest state.Digest, err error) {
 	hash := sha256.New()
 	err = s.snapshot(ctx, nil, func(tx pgx.Tx, at external.Checkpoint) error {
-		digest.Cut = at.Folded
+		digest = state.Digest{Cut: at.Folded}
+		hash.Reset()
 		fmt.Fprintln(hash, at.Parked)
 		names, err := tables(ctx, tx, s.schema)
 		for _, name := range names {

@@ -65,6 +65,7 @@ func OnErase(m *ReadModel, topic string, erase func(b *Batch, key string)) {
 // Query adds the route GET /NAME/path, which responds with the JSON of the result. The path may have
 // variables, as in "/{id}". tx is a read-only snapshot that includes the request's Consistency-Token,
 // except for parked events. pgx.ErrNoRows becomes 404, and personal values in the result are decrypted.
+// query is called again if a table was rewritten meanwhile.
 func Query[R any](m *ReadModel, path string, query func(ctx context.Context, tx pgx.Tx, r *web.Request) (R, error)) {
 	framework.QueryExternal(m.external, path, func(ctx context.Context, tx pgx.Tx, r *web.Request) (R, error) {
 		result, err := query(ctx, tx, r)

@@ -23,13 +23,16 @@ import (
 
 // The cases share their servers and mostly wait, so they all run at once.
 func TestReadModel(t *testing.T) {
-	server, cluster := testpostgres.Start(t), testcluster.Embedded(t, 1)
+	server, cluster := testpostgres.Start(t, "max_connections=300"), testcluster.Embedded(t, 1)
 	var cases sync.WaitGroup
 	for name, test := range map[string]func(*fixture){
 		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
 		"frozen": frozenInstance, "chunks": longBatch, "careless": careless, "captured": publication, "extensions": extensions,
 		"pooled": pooled, "revoked": revokedGrants, "policies": rowSecurity, "children": foreignKeys, "resets": reset,
+		"dependents": dependents, "kept": keptVersion, "blocked": blockedTakeover, "rejected": badValues,
+		"general": generalErrors, "triggers": foreignTriggers, "troubled": troubleAtStart, "late": lateMistake,
+		"rewritten": rewrittenTable, "slow": slowBatch, "latin": latin1,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
 	}
@@ -100,7 +103,7 @@ func dropsReachVersions(f *fixture) {
 	lenient := f.serve(f.model(1)).ready()
 	const limit = "alter table totals add check (total < 50)"
 	second, third := f.serve(f.model(2, limit)), f.serve(f.model(3, limit))
-	second.ready()
+	second.await("status", "version 1 stays published")
 	third.await("status", "version 1 stays published")
 	f.contains(f.exec("select total from NAME.totals"), "[53]")
 	f.contains(second.command("parked drop --key a"), "1 dropped, 0 left")
@@ -242,10 +245,11 @@ func careless(f *fixture) {
 	for _, statement := range []string{"update shared set n = 2", "truncate shared", "update careless.totals set total = 2"} {
 		f.wantExit(running(statement), "name it without a schema")
 	}
+	f.wantExit(f.model(3, `create function leak() returns trigger language plpgsql
+		as 'begin update shared set n = 2; return null; end';
+		create trigger leak after insert on totals execute function leak()`), "name it without a schema")
 	f.awaitRows("select n, total from shared, NAME.totals", "[1 1]")
 	f.serve(running("select $1::int from shared")).await("status", "1 parameters and 0 arguments").stop()
-	f.exec("insert into NAME_v1.stela_checkpoint table NAME_v1.stela_checkpoint")
-	f.wantExit(f.model(1), "drop the schema to rebuild it")
 }
 
 // plainTopic covers what only Kafka producers and administrators do.

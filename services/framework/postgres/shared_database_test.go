@@ -135,18 +135,26 @@ func reset(f *fixture) {
 	f.takeOver(2, otherColumns)
 }
 
-// serveBeside runs a model in one program with a component that does not use PostgreSQL, and waits
-// until the program is ready.
-func (f *fixture) serveBeside(m framework.Component) *instance {
-	other := framework.NewReadModel[int]("other")
+// startBeside runs a model in one program with a component that does not use PostgreSQL.
+func (f *fixture) startBeside(m framework.Component) *instance {
+	other := framework.NewReadModel[int](f.name + "-other")
 	framework.Project(other, f.name, "added", nil, func(*int, added) {})
-	i := &instance{fixture: f, address: testport.Address(f)}
+	ctx, cancel := context.WithCancel(f.Context())
 	var running sync.WaitGroup
+	i := &instance{fixture: f, address: testport.Address(f), stop: func() {
+		cancel()
+		running.Wait()
+	}}
 	args := append(f.flags(i.address), "--data", f.TempDir())
-	f.Cleanup(running.Wait)
-	running.Go(func() {
-		framework.Program{Name: "test", Out: f.Output(), Err: f.Output(), Getenv: os.Getenv}.RunAll(f.Context(), "both", []framework.Component{m, other}, args)
-	})
+	f.Cleanup(i.stop)
+	program := framework.Program{Name: "test", Out: f.Output(), Err: f.Output(), Getenv: os.Getenv}
+	running.Go(func() { program.RunAll(ctx, "both", []framework.Component{m, other}, args) })
+	return i
+}
+
+// serveBeside is startBeside, and waits until the program is ready.
+func (f *fixture) serveBeside(m framework.Component) *instance {
+	i := f.startBeside(m)
 	testcluster.Eventually(f, "the program is ready", i.probe)
 	return i
 }

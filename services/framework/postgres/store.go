@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"regexp"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -53,9 +55,13 @@ type store struct {
 	// Queries have a pool of their own, so that slow ones cannot hold up the fold.
 	pool, queries *pgxpool.Pool
 	origin        external.Origin // written only by Bind, before any concurrent use
-	opened, swept time.Time       // used only by Publish
-	retriedAt     client.Offsets  // the checkpoint before the last retry; used only by Retry
-	nextRetry     time.Time       // likewise
+	opened        time.Time
+	swept         time.Time      // used only by Publish
+	sweepErr      error          // of the last sweep; likewise
+	retriedAt     client.Offsets // the checkpoint before the last retry; used only by Retry
+	nextRetry     time.Time      // likewise
+	// garbled says that the schema's text is not converted to the database's encoding. Only open sets it.
+	garbled atomic.Bool
 }
 
 func quote(name ...string) string { return pgx.Identifier(name).Sanitize() }
@@ -86,11 +92,22 @@ func (m *ReadModel) open(ctx context.Context, options external.Options) (externa
 		s.schema = fmt.Sprintf("%s_rebuild%d", m.name, rand.Uint32())
 	}
 	if err := s.connect(ctx, config); err != nil {
-		return nil, markOutage(redact.Error(err, append(redact.InLogin(m.config.URL), config.ConnConfig.Password)...))
-	}
-	if err := s.changeSchemas(ctx, func(tx pgx.Tx) error { return s.create(ctx, tx) }); err != nil {
-		s.Close()
+		err = redact.Error(err, append(redact.InLogin(m.config.URL), config.ConnConfig.Password)...)
+		if hasCode(err, wrongLogin...) {
+			err = external.Blocker{Err: err}
+		}
 		return nil, err
+	}
+	if err := s.changeSchemas(ctx, func(tx pgx.Tx) error { return s.attach(ctx, tx) }); err != nil {
+		defer s.Close()
+		if views, _ := s.Views(ctx, external.Views{}); views.HeldByOlder { // The first error says more.
+			err = external.Blocker{Err: err}
+		}
+		return nil, err
+	}
+	if s.garbled.Load() {
+		s.pool.Reset()
+		s.queries.Reset()
 	}
 	return s, nil
 }
@@ -105,26 +122,46 @@ func (s *store) changeSchemas(ctx context.Context, change func(pgx.Tx) error) er
 	})
 }
 
-// create creates the schema, or checks that it was created for the same declarations.
-func (s *store) create(ctx context.Context, tx pgx.Tx) error {
-	var exists bool
-	if err := tx.QueryRow(ctx, `select exists (select from pg_namespace where nspname = $1)`, s.schema).Scan(&exists); err != nil {
+// attach creates the schema, or checks that it was created for the same declarations.
+func (s *store) attach(ctx context.Context, tx pgx.Tx) error {
+	var isOwner bool
+	const owns = `select pg_has_role(nspowner, 'usage') from pg_namespace where nspname = $1`
+	err := tx.QueryRow(ctx, owns, s.schema).Scan(&isOwner)
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = s.create(ctx, tx)
+		if hasCode(err, "") && !hasCode(err, serverTrouble...) { // The program's SQL or its user is to blame.
+			return external.Blocker{Err: err}
+		}
 		return err
 	}
-	version := s.model.config.Version
-	if exists {
-		if err := s.identifyRows(ctx, tx); err != nil {
-			return err
-		}
-		var fingerprint string
-		if err := tx.QueryRow(ctx, `update stela_version set seen = now() returning fingerprint`).Scan(&fingerprint); err != nil {
-			return fmt.Errorf("schema %s is not usable: %w; finish its restore, or drop it", s.schema, err)
-		}
-		if fingerprint != s.model.fingerprint() {
-			return mistakef("version %d was built with other tables or event types: raise Config.Version", version)
-		}
-		return nil
+	if err == nil {
+		err = s.identifyRows(ctx, tx)
 	}
+	if err != nil {
+		return err
+	}
+	var fingerprint string
+	announce := `update ` + quote(s.schema, "stela_version") + ` set seen = now() returning fingerprint`
+	err = tx.QueryRow(ctx, announce).Scan(&fingerprint)
+	switch {
+	case hasCode(err, undefinedTable), errors.Is(err, pgx.ErrNoRows):
+		return fmt.Errorf("schema %s is not usable: %w; finish its restore, or drop it", s.schema, err)
+	case hasCode(err, noPrivilege) && !isOwner:
+		return external.Blocker{Err: fmt.Errorf("%w; connect as the owner of schema %s", err, s.schema)}
+	case err != nil:
+		return err
+	}
+	fingerprint, isConverted := strings.CutSuffix(fingerprint, convertedMark)
+	if fingerprint != s.model.fingerprint() {
+		const changed = "version %d was built with other tables or event types: raise Config.Version"
+		return mistakef(changed, s.model.config.Version)
+	}
+	s.garbled.Store(needsConversion(tx.Conn()) && !isConverted)
+	return nil
+}
+
+// create creates the schema with its tables.
+func (s *store) create(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, "create schema "+quote(s.schema)+";"+ownTables); err != nil {
 		return err
 	}
@@ -145,7 +182,11 @@ func (s *store) create(ctx context.Context, tx pgx.Tx) error {
 	if err := s.identifyRows(ctx, tx); err != nil {
 		return err
 	}
-	_, err := tx.Exec(ctx, `insert into stela_version values ($1, $2)`, version, s.model.fingerprint())
+	fingerprint := s.model.fingerprint()
+	if needsConversion(tx.Conn()) {
+		fingerprint += convertedMark
+	}
+	_, err := tx.Exec(ctx, `insert into stela_version values ($1, $2)`, s.model.config.Version, fingerprint)
 	return err
 }
 
@@ -157,7 +198,8 @@ func (s *store) Close() {
 	if s.Scratch {
 		ctx, cancel := context.WithTimeout(context.Background(), connectTimeout)
 		defer cancel()
-		_, _ = s.pool.Exec(ctx, "drop schema "+quote(s.schema)+" cascade") // After an error, a later sweep drops it.
+		// After an error, a later sweep drops it.
+		_ = pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error { return s.dropSchema(ctx, tx, s.schema) })
 	}
 	s.queries.Close()
 	s.pool.Close()
@@ -170,7 +212,8 @@ func scanCheckpoint(row pgx.Row) (at external.Checkpoint, err error) {
 	if err = row.Scan(&at); hasCode(err, undefinedTable) || errors.Is(err, pgx.ErrNoRows) {
 		err = external.ErrReplaced
 	} else if hasCode(err, severalRows) {
-		err = mistakef("the version's schema has two checkpoints, so a restore has added rows to existing tables: drop the schema to rebuild it")
+		err = errors.New("the version's schema has two checkpoints, so a restore has added rows to existing tables: " +
+			"drop the schema to rebuild it")
 	}
 	return at, err
 }
@@ -199,42 +242,4 @@ func (s *store) check(at *external.Checkpoint, least client.Offsets) error {
 		return external.ErrReplaced
 	}
 	return nil
-}
-
-// write runs change while it holds the lock of the checkpoint, and commits both. Because each write
-// starts from the stored checkpoint, it is safe to repeat one whose outcome is unknown.
-func (s *store) write(ctx context.Context, least client.Offsets, change func(pgx.Tx, *external.Checkpoint) error) (at external.Checkpoint, err error) {
-	// A deferred constraint would make the result depend on where a batch happens to end.
-	err = pgx.BeginTxFunc(ctx, s.pool, pgx.TxOptions{BeginQuery: "begin; set constraints all immediate; set local lock_timeout = '5s'"}, func(tx pgx.Tx) error {
-		if at, err = scanCheckpoint(tx.QueryRow(ctx, selectCheckpoint+" for update")); err != nil {
-			return err
-		}
-		if err := s.check(&at, least); err != nil {
-			return err
-		}
-		if err := change(tx, &at); err != nil {
-			return err
-		}
-		// The locks show every table that was written, also through a view or a trigger.
-		var outside *string
-		err := tx.QueryRow(ctx, `with saved as (update stela_checkpoint set checkpoint = $1 where checkpoint <> $1)
-			select min(relnamespace::regnamespace || '.' || relname) from pg_class
-			where oid = any(array(select relation from pg_locks where pid = pg_backend_pid() and mode in ('RowExclusiveLock', 'AccessExclusiveLock')))
-			and relkind in ('r', 'p', 'f') and relpersistence <> 't' and relnamespace not in (to_regnamespace($2), 'pg_catalog'::regnamespace)`,
-			at, quote(s.schema)).Scan(&outside)
-		if outside != nil {
-			return mistakef("a projection writes to %s, where each rebuild and version would count the events again: create the table in Config.Tables, and name it without a schema", *outside)
-		}
-		return err
-	})
-	if hasCode(err, lockTimeout) {
-		// PostgreSQL has no timeout for an instance that freezes or loses its network in the middle of
-		// a batch. This disconnects such an instance, and nothing else.
-		_, failure := s.pool.Exec(ctx, `select pg_terminate_backend(pid) from pg_stat_activity join pg_locks using (pid)
-			where relation = to_regclass('stela_checkpoint') and mode = 'RowShareLock' and datname = current_database()
-			and usename = session_user and application_name = current_setting('application_name')
-			and wait_event_type = 'Client' and state_change < now() - interval '5 seconds'`)
-		err = errors.Join(err, failure)
-	}
-	return at, err
 }

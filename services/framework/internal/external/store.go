@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/state"
@@ -17,17 +18,33 @@ var (
 	ErrUnavailable = errors.New("the database is unavailable")
 )
 
-// A Mistake is an error in the program or its settings, which waiting does not cure.
+// A Mistake is an error in the program or its settings, which waiting does not cure. It ends a program
+// whose read model has not caught up yet. Later it stops only the read model, like any other error.
 type Mistake struct{ Err error }
 
 // Error implements error.
 func (m Mistake) Error() string { return m.Err.Error() }
 
-// An Outage is the error of an Opener that cannot reach its database.
-type Outage struct{ Err error }
+// A Blocker is an error that keeps a starting program from becoming ready, such as a wrong login or
+// wrong SQL. Any other error is trouble in the database, which holds up only the read model.
+type Blocker struct{ Err error }
 
 // Error implements error.
-func (o Outage) Error() string { return o.Err.Error() }
+func (b Blocker) Error() string { return b.Err.Error() }
+
+// Unwrap returns the cause.
+func (b Blocker) Unwrap() error { return b.Err }
+
+// GoneAfter is how long a version must have had no instance before it counts as stopped.
+const GoneAfter = time.Minute
+
+// Views describes the version that other programs read.
+type Views struct {
+	// HeldByOlder says that it is older than the caller's, and still has an instance.
+	HeldByOlder bool
+	// FoldedAt is when it last had an instance, to a few seconds. It is the present if there are no views.
+	FoldedAt time.Time
+}
 
 // An Origin identifies the log that offsets belong to.
 type Origin struct {
@@ -101,7 +118,10 @@ type Store interface {
 	// Publish makes this version the one that other programs read, if it is its turn, and removes
 	// versions that are no longer used. The version must have caught up.
 	Publish(ctx context.Context) error
-	// RemoveVersions removes all other versions, whether or not they are in use.
+	// Views describes the published version. last is the previous result, which may be from before an outage.
+	Views(ctx context.Context, last Views) (Views, error)
+	// RemoveVersions removes all other versions, whether or not they are in use. It removes none if
+	// another program's object depends on one.
 	RemoveVersions(ctx context.Context) error
 	// Close waits for the running calls and disconnects.
 	Close()
