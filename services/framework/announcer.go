@@ -55,7 +55,7 @@ func (s *Service) describeInstance(e *env) checkpoints.Instance {
 	}
 	topics := d.Folds
 	if d.Topic != "" {
-		self.Group, topics = d.group(), d.Inputs
+		self.Group, self.KeepsInputTime, topics = d.group(), true, d.Inputs
 	}
 	if d.external != nil {
 		self.ID, self.Store = s.id, "postgres"

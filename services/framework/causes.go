@@ -25,7 +25,7 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 	cause := state.Cause{Stream: stream, ID: in.ID, Origin: commandOrigin}
 	if n, ok := in.Data.(named); ok {
 		if t, ok := n.value.(dueTimer); ok {
-			return timerCause(stream, c.definition.firstNames.of(deploy.Timer, t.name), in.ID), true
+			return timerCause(stream, c.definition.firstNames.of(deploy.Timer, t.Declared), in.ID), true
 		}
 	}
 	if slices.Contains(c.definition.Inputs, in.Topic) {

@@ -263,8 +263,8 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	case *stuckTimer:
 		return value.decide(d), nil
 	case dueTimer:
-		if timer := c.outbox.timer(value.name); timer != nil {
-			return timer.fire(d, row.State, in.ID)
+		if timer := c.outbox.timer(value.Declared); timer != nil {
+			return timer.fire(d, row.State, value.Alarm)
 		}
 	}
 	return Decision{}, fmt.Errorf("%s is not an input of %s: make commands with NewCommand", in.Type, c.name)

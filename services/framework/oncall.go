@@ -4,8 +4,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/calls"
@@ -32,7 +34,14 @@ func (o oncallService) Names(ctx context.Context) (names []oncall.Name, err erro
 	}
 	kinds := map[deploy.Kind]oncall.Kind{deploy.Call: oncall.Calls, deploy.Timer: oncall.Timers}
 	for _, n := range current.definition.outbox {
-		names = append(names, oncall.Name{Kind: kinds[n.kind], Declared: n.name, Effect: n.stored(), HandlesFailure: n.handlesFailure})
+		name := oncall.Name{Kind: kinds[n.kind], Declared: n.name, Effect: n.stored(), HandlesFailure: n.handlesFailure}
+		if n.kind == deploy.Timer {
+			name.HasFired = func(tx *state.Tx, stream, key string) bool {
+				_, found := tx.Cause(timerCause(stream, n.firstNames.of(deploy.Timer, n.name), key))
+				return found
+			}
+		}
+		names = append(names, name)
 	}
 	for _, item := range (deploy.Component{Release: current.release.Release, Past: current.shared.Releases()}).Undeclared() {
 		names = append(names, oncall.Name{Kind: kinds[item.Kind], Declared: item.Name, Effect: item.Kind.Effect(item.Name), IsUndeclared: true})
@@ -47,6 +56,40 @@ func (o oncallService) Read(ctx context.Context, stream string, visit func([]onc
 	} else if err == nil {
 		err = o.readAll(ctx, current, visit)
 	}
+	return readProblem(err)
+}
+
+func (o oncallService) End(ctx context.Context) ([]int64, error) {
+	current, err := o.service.awaitSession(ctx)
+	if err != nil {
+		return nil, unavailableProblem(err)
+	}
+	topic := current.definition.Topic
+	end, err := current.topics.awaitEndOffsets(ctx, []string{topic}, nil)
+	return end[topic], readProblem(err)
+}
+
+func (o oncallService) CheckMove(ctx context.Context) error {
+	if !o.service.definition.isEntity {
+		return nil
+	}
+	current, err := o.service.awaitSession(ctx)
+	if err == nil {
+		err = current.shared.awaitEnd(ctx)
+	}
+	if err != nil {
+		return readProblem(err)
+	}
+	for _, instance := range current.shared.Running(time.Now().Add(-3 * announcePeriod)) {
+		if !instance.KeepsInputTime {
+			return oncall.OlderInstance(fmt.Sprintf("on host %q", instance.Host))
+		}
+	}
+	return nil
+}
+
+// readProblem returns the response to a failure to read the log.
+func readProblem(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errReplay) {
 		return web.NewProblem(http.StatusServiceUnavailable, "the list would not be current, because the log does not respond; see 'stela cluster health'").WithRetryAfter(1)
 	}

@@ -16,7 +16,8 @@ type (
 	PendingFilter = oncall.Filter
 	// A PendingAction is "retry" or "give-up" for calls, and "cancel" or "move" for timers.
 	PendingAction = oncall.Verb
-	// A PendingRequest has the filter of an action, its Reason, and for a move the time To. With Preview it changes nothing.
+	// A PendingRequest has the filter of an action, its Reason, and for a move the time To or the duration By.
+	// With Preview it changes nothing.
 	PendingRequest = oncall.Request
 	// A PendingResult counts the items that an action has changed.
 	PendingResult = oncall.Result

@@ -29,10 +29,11 @@ type PendingTimer[P any] struct {
 }
 
 // NewTimer declares a timer that handlers start with [Timers.Start]. At its due time, handle decides once with the
-// stream's current state and the payload. Decider.InputTime is the due time. The decision ends the timer, even if it
-// appends nothing. Refuse ends it too, and raises an alert. After any other error the handler runs again, with a growing
-// delay of up to 30 s. For a recurring timer, let the handler start the next one or move its own. The decision fails if
-// the next one has the same past due time and the same payload.
+// stream's current state and the payload. Decider.InputTime is the due time that a handler has given it, even if an
+// operator has moved it since. The decision ends the timer, even if it appends nothing. Refuse ends it too, and raises
+// an alert. After any other error the handler runs again, with a growing delay of up to 30 s. For a recurring timer,
+// let the handler start the next one or move its own. The decision fails if the next one has the same past due time and
+// the same payload.
 //
 // Even after an outage, a timer fires after its stream's inputs that were written before it was due, and before later
 // inputs and commands. Those do not wait for a timer whose handler fails, or that waits for a parked input.
@@ -122,14 +123,16 @@ type outboxTimer[S any] struct {
 	handle func(d *Decider, s S, payload []byte) error
 }
 
-// fire runs the handler, unless a decision has cancelled or moved the timer since its alarm was read.
-func (t *outboxTimer[S]) fire(d *Decider, s S, key string) (Decision, error) {
-	e, isPending := outbox.Get(d.tx, d.stream, key)
-	if !isPending || e.Due.After(d.now) {
+// fire runs the handler, unless a decision has cancelled or moved the timer since its alarm was read. A timer that has
+// moved needs a new turn even if it is still due, because more inputs may come before it.
+func (t *outboxTimer[S]) fire(d *Decider, s S, alarm outbox.Alarm) (Decision, error) {
+	e, isPending := outbox.Get(d.tx, d.stream, alarm.Key)
+	if !isPending || !e.Due.Equal(alarm.Due) || e.Due.After(d.now) {
 		return Decision{}, nil
 	}
-	d.firing, d.inputID, d.inputTime = &e, cmp.Or(e.Alias, key), withFixedOffset(*e.Due)
-	return t.end(d, key, func() error {
+	d.firing, d.inputID = &e, cmp.Or(e.Alias, e.Key)
+	d.inputTime = withFixedOffset(*cmp.Or(outbox.ProgressOf(d.tx, d.stream, e.Key).InputTime, e.Due))
+	return t.end(d, e.Key, func() error {
 		if err := t.handle(d, s, e.Data); err != nil {
 			return err
 		}
@@ -141,10 +144,10 @@ func (t *outboxTimer[S]) fire(d *Decider, s S, key string) (Decision, error) {
 // period, with any payment in it, as fast as the service can decide.
 func (t *outboxTimer[S]) checkAdvance(d *Decider, fired *outbox.Entry) error {
 	repeats := func(c outbox.Change) bool {
-		return c.Op == outbox.Start && c.Effect == fired.Effect && c.Due.Equal(*fired.Due) && bytes.Equal(c.Data, fired.Data)
+		return c.Op == outbox.Start && c.Effect == fired.Effect && c.Due.Equal(d.inputTime) && bytes.Equal(c.Data, fired.Data)
 	}
 	// With a simulated clock, a handler that continues at Now also passes its own due time.
-	if fired.Due.Equal(d.now) || !slices.ContainsFunc(d.changes, repeats) {
+	if d.inputTime.Equal(d.now) || !slices.ContainsFunc(d.changes, repeats) {
 		return nil
 	}
 	return fmt.Errorf("timer %s starts itself again with its own due time %s and the same payload: pass a later time, or Now to continue at once",
@@ -152,7 +155,7 @@ func (t *outboxTimer[S]) checkAdvance(d *Decider, fired *outbox.Entry) error {
 }
 
 // A dueTimer is the value of a timer's input, whose id is the key of the timer.
-type dueTimer struct{ name string }
+type dueTimer struct{ timers.Timer }
 
 // timerCause returns the cause of a timer's events.
 func timerCause(stream, name, key string) state.Cause {

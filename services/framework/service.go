@@ -48,7 +48,7 @@ type Config struct {
 	// Insecure lets other machines reach a service that has neither a Guard nor a Listen of its own.
 	Insecure bool
 	// First are commands that are submitted at every start, before the inputs and before the service is ready. Their
-	// ids make them take effect once.
+	// ids make them take effect once. Like any command, one whose stream has a due timer follows that timer.
 	First []event.StoredEvent
 	// SkipStreamCheck starts a service without stored routes although recent inputs would now get other streams.
 	// That is safe if the running instances choose as this one does, or if all of them have exited.

@@ -90,7 +90,7 @@ func (w *streamWriter) submit(ctx context.Context, stream string, in event.Store
 	return w.submitInTurn(ctx, stream, Input{StoredEvent: in})
 }
 
-// command is submit for an input that follows the timers which are due now.
+// command is submit for an input that follows the timers which are due at its decision.
 func (w *streamWriter) command(ctx context.Context, stream string, in Input) (Result, error) {
 	in.turn = timers.Turn{At: w.now(), Deadline: time.Now().Add(maxTimerWait)}
 	return w.submitInTurn(ctx, stream, in)
@@ -123,10 +123,28 @@ func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in Input
 	}
 }
 
-// submitInitial submits the commands of Config.First.
+// submitInitial submits the commands of Config.First. A due timer needs the inputs, which are read only after the start.
+// The first command that has to wait for one therefore continues in the background, together with those after it.
 func (w *streamWriter) submitInitial(ctx context.Context, commands []event.StoredEvent) error {
-	for _, in := range commands {
-		result, err := w.submit(ctx, w.definition.streamOf(in), in)
+	left, err := w.tryInitial(ctx, commands)
+	if len(left) > 0 {
+		w.background.start(func() {
+			for len(left) > 0 && sleep.For(w.ctx, retryBackoff) == nil {
+				left, _ = w.tryInitial(w.ctx, left) // A decision that fails has ended the session itself.
+			}
+		})
+	}
+	return err
+}
+
+// tryInitial submits commands up to the first whose stream has a due timer, and returns those that are left.
+func (w *streamWriter) tryInitial(ctx context.Context, commands []event.StoredEvent) (left []event.StoredEvent, _ error) {
+	for i, in := range commands {
+		turn := timers.Turn{At: w.now(), Deadline: time.Now()}
+		result, err := w.submitInTurn(ctx, w.definition.streamOf(in), Input{StoredEvent: in, turn: turn})
+		if errors.Is(err, errTimerDue) {
+			return commands[i:], nil
+		}
 		if result.Refusal != "" {
 			w.logger.Warn("start command rejected", "service", w.definition.Name, "type", in.Type, "reason", result.Refusal)
 		}
@@ -135,10 +153,10 @@ func (w *streamWriter) submitInitial(ctx context.Context, commands []event.Store
 			continue
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // decide drafts a decision, appends its events and waits until they are folded. It retries until that succeeds or the

@@ -27,13 +27,18 @@ func timerInput(t *timers.Timer) Input {
 	return Input{
 		turn:      t.Turn(),
 		Partition: -1, Offset: -1, Version: -1, Stream: t.Stream, Type: t.Declared, Time: t.Due.UTC(),
-		ID: t.Key, Correlation: t.Correlation, TraceParent: t.TraceParent, Data: named{t.Declared, dueTimer{t.Declared}},
+		ID: t.Key, Correlation: t.Correlation, TraceParent: t.TraceParent, Data: named{t.Declared, dueTimer{*t}},
 	}
 }
 
-func (in *Input) isTimer() bool {
+func (in *Input) timer() (timers.Timer, bool) {
 	data, _ := in.Data.(named)
-	_, isTimer := data.value.(dueTimer)
+	due, isTimer := data.value.(dueTimer)
+	return due.Timer, isTimer
+}
+
+func (in *Input) isTimer() bool {
+	_, isTimer := in.timer()
 	return isTimer
 }
 
@@ -82,31 +87,55 @@ func (c *Core) orderOf(tx *state.Tx, stream string, now time.Time) timers.Order 
 // Turn implements timers.Task.
 func (t *task) Turn() *timers.Turn { return &t.input.turn }
 
-// decideInTurn is the work of the stream queues. It ends with the held tasks whose wait is over.
+// decideInTurn is the work of the stream queues.
 func (w *streamWriter) decideInTurn(ctx context.Context, stream string, tasks []task) {
-	if len(w.core.timers) == 0 {
-		w.decideTraced(ctx, stream, tasks)
-		return
+	count := len(tasks)
+	tasks = slices.DeleteFunc(tasks, func(t task) bool { return t.callback == nil }) // Those only wake the stream.
+	endSpans := w.startSpans(tasks)
+	defer endSpans()
+	if len(w.core.timers) > 0 {
+		tasks = w.inTurn(stream, tasks, len(tasks) < count)
 	}
-	tasks = slices.DeleteFunc(tasks, func(t task) bool { return t.callback == nil }) // Those have only woken the stream.
-	isOwner := w.owns(stream)
+	for batch := range slices.Chunk(tasks, inputs.MaxBatch) {
+		w.decide(ctx, stream, batch)
+	}
+}
+
+// inTurn gives new tasks their turns. If a timer is among them, or if the stream was woken, the held tasks join them.
+// A command thus shares the decision time of its timer. In a later decision, the next timer might be due already.
+func (w *streamWriter) inTurn(stream string, tasks []task, isWoken bool) []task {
+	now, isOwner := w.now(), w.owns(stream)
+	var queued []timers.Timer
 	for i := range tasks {
 		in := &tasks[i].input
 		if in.record != nil {
-			in.turn = in.recordTurn(w.now())
+			in.turn = in.recordTurn(now)
+		} else if timer, isTimer := in.timer(); isTimer {
+			queued = append(queued, timer)
 		}
 		in.turn.IsOwner = isOwner
+		in.turn.Advance(now)
 	}
-	w.decideTraced(ctx, stream, tasks)
-	for held := w.holds.Take(stream); held != nil; held = w.holds.Take(stream) {
-		for chunk := range slices.Chunk(held, inputs.MaxBatch) {
-			batch := make([]task, len(chunk))
-			for i, t := range chunk {
-				batch[i] = *t
-			}
-			w.decide(ctx, stream, batch)
-		}
+	if !isWoken && len(queued) == 0 {
+		return tasks
 	}
+	all := w.holds.Take(stream, queued)
+	if len(all) == 0 && len(tasks) == 1 { // A punctual timer is usually alone.
+		return tasks
+	}
+	for _, held := range all {
+		held.input.turn.IsOwner = isOwner
+		held.input.turn.Advance(now)
+	}
+	for i := range tasks {
+		all = append(all, &tasks[i])
+	}
+	timers.Sort(all)
+	sorted := make([]task, len(all))
+	for i, t := range all {
+		sorted[i] = *t
+	}
+	return sorted
 }
 
 // holdBehind holds the tasks that must not overtake held ones, ends the timers that wait for a parked input, and
@@ -133,7 +162,7 @@ func (w *streamWriter) holdBehind(stream string, tasks []task) []task {
 
 // hold lets a task wait for a timer, unless it is a command whose time is up.
 func (w *streamWriter) hold(stream string, t task) {
-	if deadline := t.input.turn.Deadline; !deadline.IsZero() && time.Now().After(deadline) || t.isAbandoned() {
+	if deadline := t.input.turn.Deadline; !deadline.IsZero() && !time.Now().Before(deadline) || t.isAbandoned() {
 		t.callback(Result{}, errTimerDue)
 		return
 	}
@@ -145,8 +174,7 @@ func (w *streamWriter) hold(stream string, t task) {
 
 // fire queues a timer. The queue logs a failure, and the timer then stays pending.
 func (w *streamWriter) fire(t timers.Timer, done func(failed bool)) {
-	w.queues.enqueue(t.Stream, task{input: timerInput(&t), callback: func(result Result, err error) {
-		w.holds.Fired(t, result.Wrote)
+	w.queues.enqueue(t.Stream, task{input: timerInput(&t), callback: func(_ Result, err error) {
 		failed := errors.Is(err, errUndecidable) || errors.Is(err, errRejected)
 		if !failed && !errors.Is(err, errWaitsForParked) {
 			done(false)

@@ -1,19 +1,23 @@
 package framework
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -315,4 +319,77 @@ func TestTimersGoOnWithoutAnInputTopic(t *testing.T) {
 			d.expect("b", "timer")
 		})
 	}
+}
+
+// metronome is an entity whose command fails if it sees a time after the due time of its timer.
+func metronome(period time.Duration) *Entity[int] {
+	c := NewEntity[int]("gym")
+	c.SetTopic("gym", 2)
+	Event(c, "outcome", func(*int, deskOutcome) {})
+	var tick *Timers[struct{}]
+	tick = NewTimer(c, "tick", func(d *Decider, _ int, _ struct{}) error {
+		tick.Start(d, d.Now().Add(period), struct{}{})
+		return nil
+	})
+	Command(c, "note", func(d *Decider, _ int, text string) error {
+		if !d.Exists() {
+			tick.Start(d, d.Now().Add(950*time.Millisecond), struct{}{})
+		}
+		if late := d.Now().Sub(tick.Pending(d)[0].Due); late > 0 {
+			return fmt.Errorf("the timer has been due for %v", late)
+		}
+		return d.Append(deskOutcome{text})
+	})
+	On(c, "mail", "", nil, func(*Decider, int, diaryEntry) error { return nil })
+	return c
+}
+
+func TestCommandsNeverSeeADueTimer(t *testing.T) {
+	// The last two timers are due again before their own appends have ended, and must not keep the commands out.
+	for _, period := range []time.Duration{time.Second, 100 * time.Millisecond, 0} {
+		t.Run(period.String(), func(t *testing.T) {
+			withDiary(t, nil, func(d *diary) {
+				release := auction{arrange: func([]Component) []Component { return []Component{metronome(period)} }}
+				d.must(d.deploy(0, release, false))
+				d.awaitStatus(0, func(s Status) bool { return s.OwnedPartitions == 2 })
+				d.pipes.SetLatency(100 * time.Millisecond)
+				var sending sync.WaitGroup
+				for n := range 30 {
+					sending.Go(func() {
+						_, err := d.instances[0].Load().ops.web.Do(d.t.Context(), web.Call{
+							Method: http.MethodPost, Path: "/gym/a/note",
+							Headers: map[string]string{"Idempotency-Key": fmt.Sprint(n)}, Body: "",
+						})
+						if err != nil {
+							d.t.Errorf("command %d: %v", n, err)
+						}
+					})
+					time.Sleep(70 * time.Millisecond)
+				}
+				sending.Wait()
+			})
+		})
+	}
+}
+
+func TestStartCommandsFollowDueTimers(t *testing.T) {
+	withDiary(t, nil, func(d *diary) {
+		c := metronome(time.Hour)
+		config := Config{
+			Client: d.log, Topics: c.Topics(), State: state.Config{FS: vfs.NewMem(), Dir: "data"},
+			Address: "s:80", Listen: d.pipes.Host("s").Listen,
+		}
+		run := func(text string, limit time.Duration) {
+			command, err := c.NewCommand("note", "a", text, fmt.Appendf(nil, "%q", text))
+			d.must(err)
+			config.First = append(config.First, command)
+			ctx, cancel := context.WithTimeout(d.t.Context(), limit)
+			defer cancel()
+			d.must(New(c.Definition(), config).Run(ctx))
+		}
+		run("first", 900*time.Millisecond)
+		time.Sleep(time.Second)
+		run("second", 20*time.Second)
+		(&desk{gym: d.gym}).expect(-1, "first", "second")
+	})
 }

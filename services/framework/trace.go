@@ -14,11 +14,10 @@ import (
 
 // Only decisions and calls have spans. Folds have none, since every rebuild would repeat them.
 
-// decideTraced is decide with a span for each input, which the resulting events continue.
-func (w *streamWriter) decideTraced(ctx context.Context, stream string, tasks []task) {
+// startSpans starts a span for each input, which the resulting events continue.
+func (w *streamWriter) startSpans(tasks []task) (end func()) {
 	if !w.tracer.On(context.Background()) {
-		w.decide(ctx, stream, tasks)
-		return
+		return func() {}
 	}
 	started := make([]trace.Span, len(tasks))
 	for i := range tasks {
@@ -31,9 +30,10 @@ func (w *streamWriter) decideTraced(ctx context.Context, stream string, tasks []
 			callback(result, err)
 		}
 	}
-	w.decide(ctx, stream, tasks)
-	for _, span := range started {
-		span.End()
+	return func() {
+		for _, span := range started {
+			span.End()
+		}
 	}
 }
 

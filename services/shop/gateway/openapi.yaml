@@ -249,9 +249,9 @@ paths:
     post:
       tags: [operations]
       operationId: moveTimers
-      summary: Give timers another due time.
+      summary: Let timers fire at another time. Their handlers get the same InputTime.
       requestBody: {required: true, content: {application/json: {schema: {$ref: '#/components/schemas/PendingRequest'}}}}
-      responses: {'200': {description: the items of one page as they were, content: {application/json: {schema: {$ref: '#/components/schemas/PendingResult'}}}}, '400': {$ref: '#/components/responses/Problem'}, '403': {$ref: '#/components/responses/Problem'}, '404': {$ref: '#/components/responses/Problem'}, '503': {$ref: '#/components/responses/Problem'}}
+      responses: {'200': {description: the items of one page as they were, content: {application/json: {schema: {$ref: '#/components/schemas/PendingResult'}}}}, '400': {$ref: '#/components/responses/Problem'}, '403': {$ref: '#/components/responses/Problem'}, '404': {$ref: '#/components/responses/Problem'}, '409': {$ref: '#/components/responses/Problem'}, '503': {$ref: '#/components/responses/Problem'}}
   /ops/state/digest:
     get:
       tags: [operations]
@@ -367,6 +367,8 @@ components:
         state: {type: string, enum: [started, failing, responded, given-up, scheduled, overdue, waiting]}
         started: {type: string, format: date-time}
         due: {type: string, format: date-time}
+        inputTime: {type: string, format: date-time, description: the time that the handler gets if an operator has moved the timer}
+        movedTo: {type: string, format: date-time, description: the new due time in the result of a move}
         failingSince: {type: string, format: date-time}
         attempts: {type: integer}
         attemptsAsOf: {type: string, format: date-time, description: 'set if attempts and nextAttempt come from the log, as a lower and an upper bound'}
@@ -387,6 +389,7 @@ components:
         after: {type: string}
         limit: {type: integer, minimum: 0, description: one request covers at most 1000 items}
         to: {type: string, format: date-time, description: only for a move}
+        by: {type: string, description: 'a delay for a move, such as 48h; it counts from to, or else from the later of the due time and now'}
         reason: {type: string, maxLength: 500, description: needed except for a preview}
         operator: {type: string, maxLength: 500, description: recorded if the service has no logins}
         preview: {type: boolean}

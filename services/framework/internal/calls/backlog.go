@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 )
 
 const (
@@ -23,6 +24,8 @@ type item struct {
 	isSettled   bool      // The log has the response or the failure, so only the handler runs.
 	// isInherited says that another instance or an earlier process may have made attempts.
 	isInherited bool
+	// isUnsent says that this worker has owned the call since its start, and an operator has given it up before any attempt.
+	isUnsent bool
 	// notBefore is when the former owner's attempt has ended, if there is one.
 	notBefore time.Time
 
@@ -134,7 +137,9 @@ func (b *backlog) update(c *Call, mayBeOld bool, now time.Time) {
 		b.remove(c.Stream)
 		return
 	case !isSame || it.isSettled != c.Note.IsSettled(): // The successor of a cancelled call does not inherit its delay.
+		mayBeSent := isSame && (it.isInherited || it.attempts > 0)
 		it = b.add(c, mayBeOld || wasForeign, now)
+		it.isUnsent = c.Note.Cause == outbox.ByOperator && !mayBeSent && !it.isInherited && it.attempts == 0
 	}
 	it.pending, it.deadline = c.Pending-c.Unhandled, c.Deadline(b.giveUpAfter)
 }

@@ -39,6 +39,8 @@ type Report struct {
 	// These two are for GivenUp.
 	Cause        outbox.Cause
 	MayHaveActed bool
+	// IsUnsent corrects the note of an operator, who could not know that the call's only owner has made no attempt.
+	IsUnsent bool
 }
 
 // EventType implements event.Event.
@@ -64,6 +66,10 @@ func (r *Report) After(before *outbox.Note, now time.Time, privacy Privacy) (out
 	case outbox.Failing:
 		return next, isNews && !before.IsSettled()
 	case outbox.GivenUp:
+		if r.IsUnsent {
+			next.MayHaveActed = false
+			return next, before.State == outbox.GivenUp && before.MayHaveActed
+		}
 		next.Cause, next.MayHaveActed, next.IsResponseLost = r.Cause, r.MayHaveActed || before.State != "", false
 		return next, before.State != outbox.GivenUp && !before.HasResponse()
 	case outbox.Responded:

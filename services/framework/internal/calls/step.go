@@ -118,6 +118,9 @@ func (s *step) conclude() {
 	case s.call.Note.IsResponseLost:
 		s.giveUp(outbox.ResponseLost, true)
 	default:
+		if it.isUnsent && s.call.Note.MayHaveActed {
+			s.report(&Report{State: outbox.GivenUp, IsUnsent: true})
+		}
 		s.decide(Kept{})
 	}
 }

@@ -37,6 +37,8 @@ type Instance struct {
 	Group   string `json:"group,omitempty"`
 	Store   string `json:"store,omitempty"` // "postgres", or "" for a directory
 	Divided bool   `json:"divided,omitempty"`
+	// KeepsInputTime says that the instance knows the member inputTime of a timer's move, which version 0.8 ignores.
+	KeepsInputTime bool `json:"keepsInputTime,omitempty"`
 	// Reads has the event types of each input or projected topic. An empty list stands for all types.
 	Reads map[string][]string `json:"reads,omitempty"`
 
@@ -87,6 +89,22 @@ func (l *Log) Instance(id string) Instance {
 		return Instance{}
 	}
 	return *entry.Instance
+}
+
+// Running returns the instances that have written their record since a time, and have not stopped.
+func (l *Log) Running(since time.Time) (running []Instance) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, last := range l.instances {
+		var entry Entry
+		if last.time.Before(since) || json.Unmarshal(last.value, &entry) != nil {
+			continue
+		}
+		if entry.Instance != nil && entry.Instance.State != Stopped {
+			running = append(running, *entry.Instance)
+		}
+	}
+	return running
 }
 
 // ParkedEvents returns Instance.Parked of all instances that have the build which started last.

@@ -1,6 +1,7 @@
 package oncall
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -16,15 +17,34 @@ func TestMoveNeedsATimeThatSorts(t *testing.T) {
 	}
 }
 
-func TestMoveTakesTheDurationsOfOtherFlags(t *testing.T) {
-	for text, want := range map[string]time.Duration{"now": 0, "+2h30m": 150 * time.Minute, "+2d": 48 * time.Hour, "+1w": 168 * time.Hour} {
-		if got, err := parseTime(text, epoch); err != nil || !got.Equal(epoch.Add(want)) {
-			t.Errorf("%s is read as %v: %v", text, got, err)
+func TestDelayCountsFromTheDueTimeOrFromNow(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, test := range []struct {
+		text      string
+		due, want time.Duration
+	}{
+		{"now", day, 0},
+		{"+2h30m", -day, 150 * time.Minute},
+		{"+2d", 21 * day, 23 * day},
+		{"+1w", 0, 7 * day},
+		{"2030-01-02T00:00:00Z", 21 * day, day},
+	} {
+		request := Request{All: true, Reason: "r"}
+		var err error
+		request.To, request.By, err = parseTarget(test.text, epoch)
+		got := request.target(&Item{Due: epoch.Add(test.due)}, epoch).Sub(epoch)
+		if err = errors.Join(err, request.Check(Move)); err != nil || got != test.want {
+			t.Errorf("%s moves a timer from %v to %v: %v", test.text, test.due, got, err)
 		}
 	}
 	for _, text := range []string{"2d", "-2d", "+2", "+-2d", "+1mo"} {
-		if got, err := parseTime(text, epoch); err == nil {
-			t.Errorf("%s is read as %v", text, got)
+		if to, by, err := parseTarget(text, epoch); err == nil {
+			t.Errorf("%s is read as %v and %q", text, to, by)
+		}
+	}
+	for _, by := range []string{"", "-2d", "soon"} {
+		if (&Request{All: true, Reason: "r", By: by}).Check(Move) == nil {
+			t.Errorf("a move by %q was accepted", by)
 		}
 	}
 }

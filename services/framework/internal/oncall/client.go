@@ -41,9 +41,17 @@ func (c Client) List(ctx context.Context, kind Kind, filter Filter, visit func([
 // Act applies an action page by page, and visits each result. It takes any limit, and 0 for none. It returns the sum
 // of the results without their items, also after an error.
 func (c Client) Act(ctx context.Context, verb Verb, request Request, visit func([]Item) error) (sum Result, err error) {
+	if verb == Move && !request.To.IsZero() {
+		// Version 0.8 would change the timers' InputTime, and rejects a request with this member.
+		request.By = cmp.Or(request.By, "0s")
+	}
 	sum.Next, err = pages(&request.Filter, func() (Page, error) {
 		var result Result
-		if err := c.do(ctx, web.Call{Method: http.MethodPost, Path: verb.path(), Body: request, Into: &result}); err != nil {
+		err := c.do(ctx, web.Call{Method: http.MethodPost, Path: verb.path(), Body: request, Into: &result})
+		if problem, ok := errors.AsType[*web.Problem](err); ok && strings.HasSuffix(problem.Detail, `no member "by"`) {
+			err = OlderInstance("that has answered")
+		}
+		if err != nil {
 			return Page{}, err
 		}
 		sum.Changed, sum.Failed, sum.Hidden = sum.Changed+result.Changed, sum.Failed+result.Failed, result.Hidden

@@ -32,14 +32,14 @@ func (r *Request) AddFlags(flags *flag.FlagSet, verb Verb) (finish func() error)
 	flags.StringVar(&r.Reason, "reason", "", "`text` that each stream records, with your name")
 	isConfirmed, to := flags.Bool("yes", false, "act on all that the filter selects; without it and --key, only show them"), ""
 	if verb == Move {
-		flags.StringVar(&to, "to", "", "the new due `time`: now, a duration from now such as +2h, or RFC 3339")
+		flags.StringVar(&to, "to", "", "the new due `time`: now, RFC 3339, or a delay such as +2h from the later of the due time and now")
 	}
 	return func() (err error) {
 		if account, err := user.Current(); err == nil {
 			r.Operator = account.Username
 		}
 		if verb == Move {
-			if r.To, err = parseTime(to, time.Now()); err != nil {
+			if r.To, r.By, err = parseTarget(to, time.Now()); err != nil {
 				return err
 			}
 		}
@@ -53,18 +53,19 @@ func (r *Request) AddFlags(flags *flag.FlagSet, verb Verb) (finish func() error)
 	}
 }
 
-func parseTime(text string, now time.Time) (time.Time, error) {
+// parseTarget returns either the To or the By of a move.
+func parseTarget(text string, now time.Time) (to time.Time, by string, _ error) {
 	if text == "now" {
-		text = "+0s"
+		return now.UTC(), "", nil
 	}
-	if d, err := parse.Duration(text); err == nil && strings.HasPrefix(text, "+") {
-		return now.Add(d).UTC(), nil
+	if _, err := parse.Duration(text); err == nil && strings.HasPrefix(text, "+") {
+		return to, text[1:], nil
 	}
-	t, err := time.Parse(time.RFC3339, text)
+	to, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return t, errors.New("--to needs now, a duration from now such as +2h30m or +2d, or a time such as 2030-01-31T09:00:00Z")
+		return to, "", errors.New("--to needs now, a delay such as +2h30m or +2d, or a time such as 2030-01-31T09:00:00Z")
 	}
-	return t, nil
+	return to, "", nil
 }
 
 // Summary describes a list in the help.
@@ -81,6 +82,6 @@ func (v Verb) Summary() string {
 		Retry:  "Make the next attempt of calls now",
 		GiveUp: "Stop sending calls, and pass them to their handler as failures",
 		Cancel: "Keep timers from firing",
-		Move:   "Give timers another due time",
+		Move:   "Let timers fire at another time, with the same InputTime",
 	}[v]
 }

@@ -48,8 +48,12 @@ type Item struct {
 	// State is started, failing, responded or given-up for a call, and scheduled, overdue, failing or waiting for a timer.
 	State string `json:"state"`
 	// Started is zero for a timer, and for a call whose start version 0.7 has folded.
-	Started      time.Time `json:"started,omitzero"`
-	Due          time.Time `json:"due,omitzero"`
+	Started time.Time `json:"started,omitzero"`
+	Due     time.Time `json:"due,omitzero"`
+	// InputTime is the time that the handler gets, if an operator has moved the timer. Otherwise it gets Due.
+	InputTime time.Time `json:"inputTime,omitzero"`
+	// MovedTo is the new due time, in the result of a move.
+	MovedTo      time.Time `json:"movedTo,omitzero"`
 	FailingSince time.Time `json:"failingSince,omitzero"`
 	// Attempts counts the attempts of a call that has failed. If no instance reports on the call, it is the number at AttemptsAsOf.
 	Attempts     int       `json:"attempts,omitempty"`
@@ -66,6 +70,7 @@ type Item struct {
 
 	place       place
 	correlation string
+	offset      int64 // see outbox.Progress
 }
 
 // Effect returns the item's name in the log.
@@ -89,6 +94,8 @@ type place struct {
 	Stream string    `json:"s"`
 	Number int64     `json:"n,omitempty"`
 	Key    string    `json:"k"`
+	// Began has the end of each partition of the service's topic when an action began. A list has none.
+	Began []int64 `json:"b,omitempty"`
 }
 
 // compare follows the order of the tables: timers by due time, and calls by name and stream.

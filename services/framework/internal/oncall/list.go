@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
@@ -17,6 +18,8 @@ type Name struct {
 	// IsUndeclared says that only another release has the name.
 	IsUndeclared   bool
 	HandlesFailure bool
+	// HasFired reports whether a stream has decided on a timer of this name. It is nil for a call, or if undeclared.
+	HasFired func(tx *state.Tx, stream, key string) bool
 }
 
 // A Source has the rows of some streams.
@@ -25,6 +28,8 @@ type Source struct {
 	// Has reports whether a stream is one of them. It is nil if the source has all.
 	Has func(stream string) bool
 }
+
+func (s Source) has(stream string) bool { return s.Has == nil || s.Has(stream) }
 
 // A query is a filter that has been checked, with a limit above 0.
 type query struct {
@@ -42,7 +47,7 @@ func (q *query) page(sources []Source) Page {
 		for _, name := range q.names {
 			count := 0
 			for it := range q.scan(source.Tx, name) {
-				if it.place.compare(&q.after) <= 0 || !q.matches(&it) || source.Has != nil && !source.Has(it.Stream) {
+				if it.place.compare(&q.after) <= 0 || !q.matches(&it) || !source.has(it.Stream) || q.isNew(&it) {
 					continue
 				}
 				if items, count = append(items, it), count+1; count > q.Limit {
@@ -55,7 +60,36 @@ func (q *query) page(sources []Source) Page {
 	if len(items) <= q.Limit {
 		return Page{Items: items}
 	}
-	return Page{Items: items[:q.Limit], Next: items[q.Limit-1].place.String()}
+	next := items[q.Limit-1].place
+	next.Began = q.after.Began
+	return Page{Items: items[:q.Limit], Next: next.String()}
+}
+
+// isNew reports whether an item was started, or moved by an operator, after the query's action began. A later page would
+// otherwise have the successors of the earlier items, and the timers that the action has postponed.
+func (q *query) isNew(it *Item) bool {
+	began := q.after.Began
+	return len(began) > 0 && it.offset >= began[client.PartitionOf(it.Stream, int32(len(began)))]
+}
+
+// successors returns the timers that may have had the query's key before they moved themselves. An action skips them,
+// because the operator has chosen the timer for a period that is over.
+func (q *query) successors(sources []Source) Page {
+	items := []Item{}
+	for _, source := range sources {
+		for _, name := range q.names {
+			if name.HasFired == nil {
+				continue
+			}
+			for it := range q.scan(source.Tx, name) {
+				if it.Alias != "" && it.Alias != q.Key && source.has(it.Stream) && name.HasFired(source.Tx, it.Stream, q.Key) {
+					it.Skipped = "the timer with that key has fired; this one has moved itself, and has the new key " + it.Key
+					items = append(items, it)
+				}
+			}
+		}
+	}
+	return Page{Items: items[:min(len(items), q.Limit)]}
 }
 
 func sortItems(items []Item) {
@@ -166,6 +200,10 @@ func (n Name) item(tx *state.Tx, stream string, e *outbox.Entry, now time.Time) 
 	it := Item{
 		Name: n.Declared, Stream: stream, Key: e.Key, Alias: e.Alias, State: started, Started: progress.Started,
 		place: place{Effect: n.Effect, Stream: stream, Number: e.Number, Key: e.Key}, correlation: e.Correlation,
+		offset: progress.Offset,
+	}
+	if progress.InputTime != nil {
+		it.InputTime = *progress.InputTime
 	}
 	if e.Due != nil {
 		if it.Due, it.place.Due, it.State = *e.Due, *e.Due, overdue; e.Due.After(now) {

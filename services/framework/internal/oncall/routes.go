@@ -31,10 +31,21 @@ type Service interface {
 	Names(ctx context.Context) ([]Name, error)
 	// Read visits sources that have the current state of a stream, or of all streams for "".
 	Read(ctx context.Context, stream string, visit func([]Source)) error
+	// End returns the end offset of each partition of the service's topic.
+	End(ctx context.Context) ([]int64, error)
+	// CheckMove returns the error of OlderInstance if such an instance is running.
+	CheckMove(ctx context.Context) error
 	// Complete adds what the rows of the outbox do not say.
 	Complete(ctx context.Context, items []Item)
 	// Decide waits for the decision on a step, and reports whether the stream has its record.
 	Decide(ctx context.Context, step *Step) (wrote bool, err error)
+}
+
+// OlderInstance returns the error of a move while an instance of version 0.8 runs. That one would give the handler
+// the new due time, and a recurring timer would then skip or repeat periods.
+func OlderInstance(which string) error {
+	const text = "the instance %s has an older framework, which would change the InputTime of a moved timer: upgrade or stop it first"
+	return web.NewProblem(http.StatusConflict, text, which)
 }
 
 // Routes serve the lists and the actions of a service.
@@ -89,7 +100,7 @@ func (o *Routes) serveList(r *web.Request, kind Kind) (err error) {
 	if err := filter.Check(kind); err != nil {
 		return web.NewProblem(http.StatusBadRequest, "%v", err)
 	}
-	page, _, err := o.list(r.Context(), kind, filter)
+	page, _, err := o.list(r.Context(), kind, filter, false)
 	if err != nil {
 		return err
 	}
@@ -97,7 +108,7 @@ func (o *Routes) serveList(r *web.Request, kind Kind) (err error) {
 }
 
 // list returns a page, and the names that it may have.
-func (o *Routes) list(ctx context.Context, kind Kind, filter Filter) (page Page, _ []Name, _ error) {
+func (o *Routes) list(ctx context.Context, kind Kind, filter Filter, isAction bool) (page Page, _ []Name, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	all, err := o.Service.Names(ctx)
@@ -119,7 +130,7 @@ func (o *Routes) list(ctx context.Context, kind Kind, filter Filter) (page Page,
 	}
 	switch {
 	case len(q.names) > 0:
-		err = o.Service.Read(ctx, filter.Stream, func(sources []Source) { page = q.page(sources) })
+		page, err = o.read(ctx, &q, isAction)
 	case filter.Name != "":
 		err = web.NewProblem(http.StatusNotFound, "%s has no %s named %.40q; it has: %s", o.Name, kind, filter.Name, cmp.Or(strings.Join(known, ", "), "none"))
 	default:
@@ -131,11 +142,35 @@ func (o *Routes) list(ctx context.Context, kind Kind, filter Filter) (page Page,
 	return page, q.names, err
 }
 
+// read returns a page of a list, or of what existed when an action began.
+func (o *Routes) read(ctx context.Context, q *query, isAction bool) (page Page, err error) {
+	if !isAction {
+		q.after.Began = nil
+	} else if q.after.Began == nil && q.Key == "" { // A key needs no second page.
+		q.after.Began, err = o.Service.End(ctx)
+	}
+	if err != nil {
+		return page, err
+	}
+	err = o.Service.Read(ctx, q.Stream, func(sources []Source) {
+		page = q.page(sources)
+		if isAction && q.Key != "" && len(page.Items) == 0 {
+			page = q.successors(sources)
+		}
+	})
+	return page, err
+}
+
 func (o *Routes) serveAction(r *web.Request, verb Verb) error {
 	if err := r.CheckTopic(o.Topic); err != nil {
 		return err
 	}
 	request, err := decodeRequest(r, verb)
+	if err == nil && verb == Move {
+		ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
+		defer cancel()
+		err = o.Service.CheckMove(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -159,7 +194,7 @@ func decodeRequest(r *web.Request, verb Verb) (*Request, error) {
 	for name, value := range members {
 		// A filter that is misspelled or empty would widen the action.
 		isFilter := request.parameters()[name] != nil
-		if !isFilter && !slices.Contains([]string{"limit", "all", "to", "reason", "operator", "preview"}, name) {
+		if !isFilter && !slices.Contains([]string{"limit", "all", "to", "by", "reason", "operator", "preview"}, name) {
 			return nil, web.NewProblem(http.StatusBadRequest, "body: there is no member %.40q", name)
 		}
 		if isFilter && name != "after" && (value == nil || value == "") {
@@ -184,6 +219,8 @@ func (o *Routes) actUnseen(r *web.Request, verb Verb, request *Request) error {
 	})
 	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusNotFound || isLoading(err) {
 		return err
+	} else if err != nil && verb == Move && request.To.IsZero() {
+		return web.NewProblem(http.StatusServiceUnavailable, "the move has not finished, and repeating it would postpone some timers twice; give a time instead")
 	} else if err != nil {
 		return web.NewProblem(http.StatusServiceUnavailable, "the action has not finished; repeat it").WithRetryAfter(1)
 	}
@@ -193,28 +230,41 @@ func (o *Routes) actUnseen(r *web.Request, verb Verb, request *Request) error {
 // act applies an action to one page.
 func (o *Routes) act(ctx context.Context, verb Verb, request *Request) (result Result, err error) {
 	var names []Name
-	if result.Page, names, err = o.list(ctx, verb.Kind(), request.Filter); err != nil {
+	if result.Page, names, err = o.list(ctx, verb.Kind(), request.Filter, true); err != nil {
 		return result, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, actTimeout)
 	defer cancel()
 	var deciding sync.WaitGroup
-	slots, failed := make(chan struct{}, maxDeciding), make([]bool, len(result.Items))
-	for i := range result.Items {
-		it := &result.Items[i]
-		if it.Skipped = request.obstacle(verb, it); it.Skipped != "" || request.Preview {
-			continue
+	slots, failed, now := make(chan struct{}, maxDeciding), make([]bool, len(result.Items)), o.Now()
+	// The calls that wait for an earlier one go first. Otherwise they would be sent as soon as that one is given up.
+	for _, isBehind := range []bool{true, false} {
+		for i := range result.Items {
+			it := &result.Items[i]
+			if isBehind != (it.WaitsFor == earlierCall) {
+				continue
+			}
+			it.Skipped = cmp.Or(it.Skipped, request.obstacle(verb, it, now))
+			if it.Skipped == "" && request.Preview && verb == Move {
+				it.MovedTo = request.target(it, now)
+			}
+			if it.Skipped != "" || request.Preview {
+				continue
+			}
+			// A step that is abandoned may still be decided on, so it shares nothing that changes.
+			name := names[slices.IndexFunc(names, func(n Name) bool { return n.Effect == it.Effect() })]
+			step := &Step{verb: verb, request: new(*request), name: name, item: new(*it)}
+			slots <- struct{}{}
+			deciding.Go(func() {
+				defer func() { <-slots }()
+				it.Skipped, failed[i] = o.decide(ctx, step)
+				if it.Skipped == "" {
+					it.MovedTo = step.movedTo
+				}
+			})
 		}
-		// A step that is abandoned may still be decided on, so it shares nothing that changes.
-		name := names[slices.IndexFunc(names, func(n Name) bool { return n.Effect == it.Effect() })]
-		step := &Step{verb: verb, request: new(*request), name: name, item: new(*it)}
-		slots <- struct{}{}
-		deciding.Go(func() {
-			defer func() { <-slots }()
-			it.Skipped, failed[i] = o.decide(ctx, step)
-		})
+		deciding.Wait()
 	}
-	deciding.Wait()
 	for i := range result.Items {
 		if failed[i] {
 			result.Failed++

@@ -35,6 +35,12 @@ func (it *Item) Row() []string {
 		row = append(row, timeText(it.Started), attempts, next)
 	}
 	var details []string
+	if !it.MovedTo.IsZero() {
+		details = append(details, "fires at "+timeText(it.MovedTo))
+	}
+	if !it.MovedTo.IsZero() || !it.InputTime.IsZero() {
+		details = append(details, "its InputTime stays "+timeText(cmp.Or(it.InputTime, it.Due)))
+	}
 	for _, d := range [][2]string{{"skipped: ", it.Skipped}, {"waits for ", it.WaitsFor}, {"handler: ", it.HandlerError}, {"", it.Error}} {
 		if d[1] != "" {
 			details = append(details, d[0]+printable(d[1]))
@@ -61,9 +67,16 @@ func timeText(t time.Time) string {
 // ErrNoMatch says that the one item which an action names is not pending.
 var ErrNoMatch = errors.New("nothing with this key is pending; it may have ended")
 
-// Summary returns the last line of a command that has acted on some items, or an error if it has failed to.
+// Summary returns the last lines of a command that has acted on some items, or an error if it has failed to.
 func (r *Result) Summary(verb Verb, request *Request, items int) (string, error) {
 	done := map[Verb]string{Retry: "retried", GiveUp: "given up", Cancel: "cancelled", Move: "moved to " + timeText(request.To)}[verb]
+	again, note := "repeat the command", ""
+	if verb == Move && request.To.IsZero() {
+		done, again = "postponed by "+request.By, "move only those again"
+	}
+	if verb == Move && r.Changed > 0 {
+		note = "\na recurring timer keeps its schedule, so one that is postponed will catch up on the periods that it has missed"
+	}
 	line := fmt.Sprintf("%d %s, %d skipped", r.Changed, done, items-r.Changed)
 	switch {
 	case r.Hidden:
@@ -71,13 +84,13 @@ func (r *Result) Summary(verb Verb, request *Request, items int) (string, error)
 	case items == 0 && request.IsSingle():
 		return "", ErrNoMatch
 	case request.Preview:
-		return fmt.Sprintf("%d would be %s, %d skipped; nothing has changed, so add --yes to act", r.Changed, done, items-r.Changed), nil
+		return fmt.Sprintf("%d would be %s, %d skipped; nothing has changed, so add --yes to act", r.Changed, done, items-r.Changed) + note, nil
 	case r.Failed > 0:
-		return "", fmt.Errorf("%s; %d of those have failed, so repeat the command once their cause is gone", line, r.Failed)
+		return "", fmt.Errorf("%s; %d of those have failed, so %s once their cause is gone", line, r.Failed, again)
 	case r.Changed == 0 && request.IsSingle():
 		return "", errors.New(line)
 	case r.Next != "":
 		line += "; more match, from --after " + r.Next
 	}
-	return line, nil
+	return line + note, nil
 }

@@ -84,7 +84,12 @@ func (n *Note) Change() Change { return Change{Op: Noted, Effect: n.Effect, Key:
 type Progress struct {
 	// Started is zero for a timer, and if version 0.7 has folded the start.
 	Started time.Time `json:"started"`
-	Note    *Note     `json:"note,omitempty"`
+	// Offset is that of the record with the start, or with an operator's last move. It is 0 if a version up to 0.8
+	// has folded that record.
+	Offset int64 `json:"offset,omitempty"`
+	// InputTime is that of the timer's last move; see Change.
+	InputTime *time.Time `json:"inputTime,omitempty"`
+	Note      *Note      `json:"note,omitempty"`
 }
 
 // ProgressOf returns the progress of a pending call or timer.
@@ -136,9 +141,14 @@ func LateStreams(tx *state.Tx, effect string) iter.Seq2[string, []Note] {
 func applyToProgress(tx *state.Tx, record *event.StoredEvent, c *Change, e *Entry, isPending bool) {
 	switch stream := record.Stream; {
 	case c.Op == Start:
-		if !isPending && c.Due == nil {
-			progress.Put(tx, Progress{Started: record.Time}, stream, progressPart, c.Key)
+		if isPending {
+			return
 		}
+		p := Progress{Offset: record.Offset}
+		if c.Due == nil {
+			p.Started = record.Time
+		}
+		progress.Put(tx, p, stream, progressPart, c.Key)
 	case !isPending && c.Op == End:
 		setLate(tx, stream, c, nil)
 	case !isPending:
@@ -146,8 +156,16 @@ func applyToProgress(tx *state.Tx, record *event.StoredEvent, c *Change, e *Entr
 			setLate(tx, stream, c, c.Note)
 		}
 	case c.Op == Noted:
-		progress.Put(tx, Progress{ProgressOf(tx, stream, c.Key).Started, c.Note}, stream, progressPart, c.Key)
-	case c.Op == End && e.Due == nil:
+		p := ProgressOf(tx, stream, c.Key)
+		p.Note = c.Note
+		progress.Put(tx, p, stream, progressPart, c.Key)
+	case c.Op == Move:
+		p := Progress{Offset: record.Offset, InputTime: c.InputTime}
+		if c.InputTime == nil {
+			p.Offset = ProgressOf(tx, stream, c.Key).Offset
+		}
+		progress.Put(tx, p, stream, progressPart, c.Key)
+	case c.Op == End || e.Due != nil:
 		progress.Delete(tx, stream, progressPart, c.Key)
 	default:
 		p, found := progress.Get(tx, stream, progressPart, c.Key)

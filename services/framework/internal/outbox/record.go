@@ -58,7 +58,10 @@ type Change struct {
 	Due    *time.Time      `json:"due,omitempty"`  // in the Start or Move of a timer
 	Data   json.RawMessage `json:"data,omitempty"` // the request or the payload, in a Start
 	// Alias is the key by which the program knows a timer that its own handler has moved. That is an End and a Start.
-	Alias  string  `json:"alias,omitempty"`
+	Alias string `json:"alias,omitempty"`
+	// InputTime is the time that the timer's handler gets in place of Due. Only an operator's Move has one.
+	InputTime *time.Time `json:"inputTime,omitempty"`
+
 	Note   *Note   `json:"-"` // in a Noted
 	Action *Action `json:"-"` // in an Acted
 }

@@ -2,6 +2,7 @@ package timers
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,7 @@ const (
 type Task interface{ Turn() *Turn }
 
 // Holds keeps the inputs that wait for a timer, outside the queues of their streams, so that earlier inputs can pass
-// them. Only the goroutine that works on a stream may call Blocks, Add, Fired and Take for it.
+// them. Only the goroutine that works on a stream may call Blocks, Add and Take for it.
 type Holds[T Task] struct {
 	horizon *Horizon
 	fire    func(Timer)
@@ -35,9 +36,10 @@ type hold[T Task] struct {
 	tasks      []T
 	partitions map[inputPartition]bool // of the records among the tasks
 	timer      *Timer                  // the earliest one that a task waits for
+	waiter     *Turn                   // of the task that has found this timer
 	isQueued   bool                    // The timer is in the stream's queue.
 	recheck    time.Time
-	isOver     bool // The tasks are to be tried again.
+	isWoken    bool // The stream has been asked to try the tasks again.
 }
 
 type inputPartition struct {
@@ -75,8 +77,9 @@ func (h *Holds[T]) Add(stream string, task T) {
 		s = &hold[T]{partitions: map[inputPartition]bool{}, recheck: now.Add(inputRecheck)}
 		h.streams[stream] = s
 	}
-	if s.timer != turn.Behind { // Blocks lets only a task pass that is earlier than the former timer.
-		if s.timer, s.isQueued = turn.Behind, h.horizon.Covers(turn.Behind); s.isQueued {
+	if s.timer == nil || turn.Behind.Due.Before(s.timer.Due) {
+		s.timer, s.waiter, s.isQueued = turn.Behind, turn, h.horizon.Covers(turn.Behind)
+		if s.isQueued {
 			h.fire(*s.timer)
 		}
 	}
@@ -94,31 +97,21 @@ func (h *Holds[T]) Add(stream string, task T) {
 	}
 }
 
-// Fired says that a timer has had its turn. If it has not ended, the tasks that are held now do not wait for it again.
-func (h *Holds[T]) Fired(t Timer, hasEnded bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s := h.streams[t.Stream]
-	if s == nil {
-		return
-	}
-	if s.isOver = true; !hasEnded {
-		for _, task := range s.tasks {
-			task.Turn().Pass(t)
-		}
-	}
-}
-
-// Take removes and returns the tasks of a stream, if they are to be tried again.
-func (h *Holds[T]) Take(stream string) []T {
+// Take removes and returns the tasks of a stream. The caller decides on them together with some timers that have
+// reached the stream's queue. If the tasks have waited for one of those, that is its turn, even if it stays pending.
+func (h *Holds[T]) Take(stream string, queued []Timer) []T {
 	if h.Len() == 0 {
 		return nil
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := h.streams[stream]
-	if s == nil || !s.isOver {
+	if s == nil {
 		return nil
+	}
+	if slices.ContainsFunc(queued, func(t Timer) bool { return t.is(s.timer.Key, s.timer.Due) }) {
+		// The other tasks find the timer's note. Without one, each of them becomes the waiter in turn.
+		s.waiter.Pass(*s.timer)
 	}
 	delete(h.streams, stream)
 	h.count.Add(-int64(len(s.tasks)))
@@ -171,8 +164,9 @@ func (h *Holds[T]) tend() (awaited []Timer) {
 			h.fire(*s.timer)
 			continue
 		}
-		if awaited = append(awaited, *s.timer); !s.isOver && now.After(s.recheck) {
-			s.isOver = true
+		awaited = append(awaited, *s.timer)
+		if !s.isWoken && now.After(s.recheck) {
+			s.isWoken = true
 			h.wake(stream)
 		}
 	}

@@ -44,7 +44,13 @@ type Loop struct {
 	failing atomic.Pointer[Failing] // sums up retries; nil if none has failed
 }
 
-type id struct{ stream, key string }
+// An id has the due time, so a timer that has moved does not inherit the pause of its former turn.
+type id struct {
+	stream, key string
+	due         time.Time
+}
+
+func (t *Timer) id() id { return id{t.Stream, t.Key, t.Due.UTC()} }
 
 type retry struct {
 	at      time.Time
@@ -143,9 +149,9 @@ func (l *Loop) scan(now time.Time) (due []Timer, wait time.Duration, err error) 
 			// The rest was not visited, so its delays must stay.
 			return due, 0, tx.Err()
 		}
-		r, tried := l.retries[id{t.Stream, t.Key}]
+		r, tried := l.retries[t.id()]
 		if tried {
-			retries[id{t.Stream, t.Key}] = r
+			retries[t.id()] = r
 		}
 		if r.at.After(now) {
 			wait = min(wait, r.at.Sub(now))
@@ -187,7 +193,7 @@ func (l *Loop) fire(ctx context.Context, due []Timer) {
 		case <-ctx.Done():
 			return
 		case o := <-outcomes:
-			of := id{o.timer.Stream, o.timer.Key}
+			of := o.timer.id()
 			backoff := min(max(2*l.retries[of].backoff, minBackoff), maxBackoff)
 			l.retries[of] = retry{l.config.Now().Add(backoff), backoff, o.timer.Declared, o.failed}
 			anyFailed = anyFailed || o.failed

@@ -10,7 +10,7 @@ import (
 
 // A Turn is the place of an input among the timers of its stream. An input with the zero value waits for no timer.
 type Turn struct {
-	// At is when the input was written or sent. The timers that were due by then come first.
+	// At is when the input was written or sent. The timers that were due by then come first. See also Advance.
 	At time.Time
 	// Topic and Partition are those of a record. The records of one partition never overtake each other.
 	Topic     string
@@ -22,11 +22,33 @@ type Turn struct {
 	// Behind is the timer that the input has to wait for, once Order has found one.
 	Behind *Timer
 
-	tried []Timer // timers that had their turn and have stayed pending
+	tried []Timer // timers that had their turn, and may have stayed pending
 }
 
 // Pass says that a timer has had its turn, so the input does not wait for it again.
-func (t *Turn) Pass(timer Timer) { t.tried = append(slices.Clip(t.tried), timer) }
+func (t *Turn) Pass(timer Timer) { t.tried = append(t.tried, timer) }
+
+// Advance moves the turn of a command to the time of its decision, which is the time that its handler sees. A timer
+// that becomes due at that very time does not count, or one that always continues at once would keep commands out.
+func (t *Turn) Advance(now time.Time) {
+	if at := now.Add(-time.Nanosecond); !t.Deadline.IsZero() && at.After(t.At) {
+		t.At = at
+	}
+}
+
+// Sort orders the tasks of a stream by their turns. A record stays behind the earlier ones of its partition.
+func Sort[T Task](tasks []T) {
+	latest, times := map[inputPartition]time.Time{}, make(map[*Turn]time.Time, len(tasks))
+	for _, task := range tasks {
+		turn := task.Turn()
+		at, partition := turn.At, inputPartition{turn.Topic, turn.Partition}
+		if turn.Topic != "" && at.Before(latest[partition]) {
+			at = latest[partition]
+		}
+		latest[partition], times[turn] = at, at
+	}
+	slices.SortStableFunc(tasks, func(a, b T) int { return times[a.Turn()].Compare(times[b.Turn()]) })
+}
 
 // An Order compares the inputs of one stream with its timers, within one transaction.
 type Order struct {
@@ -45,9 +67,11 @@ func (o *Order) Changed() { o.isQuiet = false }
 
 // Blocks reports whether a timer has to fire before an input, and sets the turn's Behind to the earliest such timer.
 func (o *Order) Blocks(turn *Turn) bool {
-	if turn.Behind = nil; o.isQuiet || turn.At.IsZero() {
+	turn.Behind = nil
+	if o.isQuiet || turn.At.IsZero() {
 		return false
 	}
+	turn.Advance(o.Now)
 	o.isQuiet = true
 	for _, name := range o.Names {
 		e, found := outbox.FirstDue(o.Tx, name.Effect, o.Stream, o.Now, func(e *outbox.Entry) bool {
@@ -65,5 +89,5 @@ func (o *Order) Blocks(turn *Turn) bool {
 func (o *Order) isStuck(e *outbox.Entry, turn *Turn) bool {
 	note := outbox.ProgressOf(o.Tx, o.Stream, e.Key).Note
 	return note != nil && (note.State == outbox.Failing || !turn.IsOwner) || o.HasParked(o.Tx, o.Stream, *e.Due) ||
-		slices.ContainsFunc(turn.tried, func(t Timer) bool { return t.Key == e.Key && t.Due.Equal(*e.Due) })
+		slices.ContainsFunc(turn.tried, func(t Timer) bool { return t.is(e.Key, *e.Due) })
 }

@@ -50,3 +50,6 @@ func All(tx *state.Tx, names []Name) iter.Seq[Timer] {
 
 // Turn returns the timer's own place among the inputs of its stream, which is just before its due time.
 func (t *Timer) Turn() Turn { return Turn{At: t.Due.Add(-time.Nanosecond)} }
+
+// is compares the due time too, because a timer that has moved needs another turn.
+func (t *Timer) is(key string, due time.Time) bool { return t.Key == key && t.Due.Equal(due) }
