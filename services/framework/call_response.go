@@ -58,6 +58,12 @@ func (in *Input) response() (callResponse, bool) {
 	return r, ok
 }
 
+func (in *Input) isReport() bool {
+	r, _ := in.response()
+	_, isReport := r.value.(*calls.Report)
+	return isReport
+}
+
 // MarshalJSON returns the JSON of the response alone.
 func (r callResponse) MarshalJSON() ([]byte, error) {
 	if _, isReport := r.value.(*calls.Report); isReport {

@@ -161,7 +161,11 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		return Draft{}, fmt.Errorf("%s: %s: %w", c.definition.Name, stream, ErrParked)
 	}
 	version := c.version(tx, c.definition.Topic, stream)
-	backfills := c.pendingBackfills(tx, stream)
+	var backfills []*Input
+	// A call's note runs none of the entity's code. It must keep a response even while a backfill fails.
+	if len(inputs) != 1 || !inputs[0].isReport() {
+		backfills = c.pendingBackfills(tx, stream)
+	}
 	if len(backfills) > 0 {
 		inputs = slices.Concat(backfills, inputs)
 	}
