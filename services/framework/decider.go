@@ -50,7 +50,8 @@ func (d *Decider) InputID() string { return d.inputID }
 
 // InputTime returns the time of the event to which the handler reacts, in UTC. Unlike Now, it does not
 // depend on how late the service is. For a command or a response it is Now. For a timer it is the due time that
-// Timers.Start or Timers.Move was given, with its offset from UTC and thus its date. An operator's move leaves it as it is.
+// Timers.Start or Timers.Move was given, with its offset from UTC and thus its date. An operator's move
+// leaves it as it is.
 func (d *Decider) InputTime() time.Time {
 	if d.inputTime.IsZero() {
 		return d.now

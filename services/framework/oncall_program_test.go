@@ -57,7 +57,7 @@ func TestCommandsForCallsAndTimers(t *testing.T) {
 		{"timers move --all --to 2h", 2, "--to"},
 		{"timers move --key " + key + " --to 2100-01-01T00:00:00Z --reason r", 0, "1 moved to 2100"},
 		{"timers --stream elm", 0, "2100-01-01T00:00:00Z"},
-		{"timers move --key " + key + " --to +48h --reason r", 0, "fires at 2100-01-03T00:00:00Z; its InputTime stays 20"},
+		{"timers move --key " + key + " --to +48h --reason r", 0, "at 2100-01-03T00:00:00Z; its InputTime stays 20"},
 		{"timers move --all --to +1h", 0, "will catch up"},
 		{"timers cancel --stream elm --key " + key + " --reason r", 0, "1 cancelled"},
 		{"timers cancel --stream elm --key " + key + " --reason r", 1, "it may have ended"},

@@ -164,7 +164,8 @@ func TestOperatorsMoveKeepsTheInputTime(t *testing.T) {
 				p.command(0, "a", "hire", false)
 				test.steps(p)
 				time.Sleep(time.Until(p.began.Add(test.until)))
-				got := strings.NewReplacer(`{"Text":"`, "", `"}`, "").Replace(strings.Join(p.stored("outcome", ""), ", "))
+				got := strings.Join(p.stored("outcome", ""), ", ")
+				got = strings.NewReplacer(`{"Text":"`, "", `"}`, "").Replace(got)
 				if got != strings.Join(test.want, ", ") {
 					p.t.Errorf("the timer has paid %q, want %q", got, test.want)
 				}
@@ -178,7 +179,8 @@ func TestMoveWaitsForTheEndOfOlderInstances(t *testing.T) {
 		p.command(0, "a", "hire", false)
 		announce := func(state string) {
 			value := `{"instance":{"id":"old","service":"gym","host":"pod-7","topic":"gym","state":"` + state + `"}}`
-			(&diary{gym: p.gym}).write(&kgo.Record{Topic: "gym-checkpoints", Key: []byte("instance/old"), Value: []byte(value)})
+			record := &kgo.Record{Topic: "gym-checkpoints", Key: []byte("instance/old"), Value: []byte(value)}
+			(&diary{gym: p.gym}).write(record)
 		}
 		move := members{"stream": "a", "to": p.began.Add(time.Hour)}
 		announce("ready")

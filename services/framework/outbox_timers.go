@@ -144,7 +144,8 @@ func (t *outboxTimer[S]) fire(d *Decider, s S, alarm outbox.Alarm) (Decision, er
 // period, with any payment in it, as fast as the service can decide.
 func (t *outboxTimer[S]) checkAdvance(d *Decider, fired *outbox.Entry) error {
 	repeats := func(c outbox.Change) bool {
-		return c.Op == outbox.Start && c.Effect == fired.Effect && c.Due.Equal(d.inputTime) && bytes.Equal(c.Data, fired.Data)
+		return c.Op == outbox.Start && c.Effect == fired.Effect && c.Due.Equal(d.inputTime) &&
+			bytes.Equal(c.Data, fired.Data)
 	}
 	// With a simulated clock, a handler that continues at Now also passes its own due time.
 	if d.inputTime.Equal(d.now) || !slices.ContainsFunc(d.changes, repeats) {

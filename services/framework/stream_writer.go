@@ -123,8 +123,8 @@ func (w *streamWriter) submitInTurn(ctx context.Context, stream string, in Input
 	}
 }
 
-// submitInitial submits the commands of Config.First. A due timer needs the inputs, which are read only after the start.
-// The first command that has to wait for one therefore continues in the background, together with those after it.
+// submitInitial submits the commands of Config.First. A due timer needs the inputs, which are read only after the
+// start. The first command that has to wait for one therefore continues in the background, with those after it.
 func (w *streamWriter) submitInitial(ctx context.Context, commands []event.StoredEvent) error {
 	left, err := w.tryInitial(ctx, commands)
 	if len(left) > 0 {
@@ -138,7 +138,7 @@ func (w *streamWriter) submitInitial(ctx context.Context, commands []event.Store
 }
 
 // tryInitial submits commands up to the first whose stream has a due timer, and returns those that are left.
-func (w *streamWriter) tryInitial(ctx context.Context, commands []event.StoredEvent) (left []event.StoredEvent, _ error) {
+func (w *streamWriter) tryInitial(ctx context.Context, commands []event.StoredEvent) ([]event.StoredEvent, error) {
 	for i, in := range commands {
 		turn := timers.Turn{At: w.now(), Deadline: time.Now()}
 		result, err := w.submitInTurn(ctx, w.definition.streamOf(in), Input{StoredEvent: in, turn: turn})

@@ -25,7 +25,8 @@ import (
 // timer "end". Commands and operators move "bill" in either direction.
 //
 // A service promises no order among the inputs of different partitions, or between an input and a command. The
-// handlers therefore give the same result in each such order, and the test compares what lies between two timers as a set.
+// handlers therefore give the same result in each such order, and the test compares what lies between two timers
+// as a set.
 
 const (
 	endPeriod, billPeriod = 6 * time.Second, 20 * time.Second
@@ -275,7 +276,7 @@ func (l *leaseTrial) stored() (events, moves map[string][]leaseStep) {
 			l.must(err)
 			moves[stream] = append(moves[stream], leaseStep{Kind: "operator", At: at, Delay: changes[0].Due.Sub(at)})
 		}
-		if outbox.IsRecord(&r) || slices.ContainsFunc(events[stream], func(s leaseStep) bool { return s.Kind == "last" }) {
+		if n := len(events[stream]); outbox.IsRecord(&r) || n > 0 && events[stream][n-1].Kind == "last" {
 			return nil
 		}
 		var s leaseStep

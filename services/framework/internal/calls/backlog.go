@@ -24,7 +24,8 @@ type item struct {
 	isSettled   bool      // The log has the response or the failure, so only the handler runs.
 	// isInherited says that another instance or an earlier process may have made attempts.
 	isInherited bool
-	// isUnsent says that this worker has owned the call since its start, and an operator has given it up before any attempt.
+	// isUnsent says that this worker has owned the call since its start, and an operator has given it up before
+	// any attempt.
 	isUnsent bool
 	// notBefore is when the former owner's attempt has ended, if there is one.
 	notBefore time.Time

@@ -57,7 +57,8 @@ type Request struct {
 	All bool `json:"all,omitempty"`
 	// To is the new due time, for a move.
 	To time.Time `json:"to,omitzero"`
-	// By is a duration such as "48h", for a move. Without To, it counts from each due time, or from now if that is later.
+	// By is a duration such as "48h", for a move. Without To, it counts from each due time, or from now if that
+	// is later.
 	By string `json:"by,omitempty"`
 
 	Reason string `json:"reason,omitempty"`

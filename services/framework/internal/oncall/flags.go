@@ -32,7 +32,8 @@ func (r *Request) AddFlags(flags *flag.FlagSet, verb Verb) (finish func() error)
 	flags.StringVar(&r.Reason, "reason", "", "`text` that each stream records, with your name")
 	isConfirmed, to := flags.Bool("yes", false, "act on all that the filter selects; without it and --key, only show them"), ""
 	if verb == Move {
-		flags.StringVar(&to, "to", "", "the new due `time`: now, RFC 3339, or a delay such as +2h from the later of the due time and now")
+		flags.StringVar(&to, "to", "",
+			"the new due `time`: now, RFC 3339, or a delay such as +2h from the later of the due time and now")
 	}
 	return func() (err error) {
 		if account, err := user.Current(); err == nil {
@@ -63,7 +64,7 @@ func parseTarget(text string, now time.Time) (to time.Time, by string, _ error) 
 	}
 	to, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return to, "", errors.New("--to needs now, a delay such as +2h30m or +2d, or a time such as 2030-01-31T09:00:00Z")
+		return to, "", errors.New("--to needs now, a delay such as +2h or +2d, or a time such as 2030-01-31T09:00:00Z")
 	}
 	return to, "", nil
 }

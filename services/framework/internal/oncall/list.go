@@ -65,8 +65,8 @@ func (q *query) page(sources []Source) Page {
 	return Page{Items: items[:q.Limit], Next: next.String()}
 }
 
-// isNew reports whether an item was started, or moved by an operator, after the query's action began. A later page would
-// otherwise have the successors of the earlier items, and the timers that the action has postponed.
+// isNew reports whether an item was started, or moved by an operator, after the query's action began. A later
+// page would otherwise have the successors of the earlier items, and the timers that the action has postponed.
 func (q *query) isNew(it *Item) bool {
 	began := q.after.Began
 	return len(began) > 0 && it.offset >= began[client.PartitionOf(it.Stream, int32(len(began)))]
@@ -82,8 +82,9 @@ func (q *query) successors(sources []Source) Page {
 				continue
 			}
 			for it := range q.scan(source.Tx, name) {
-				if it.Alias != "" && it.Alias != q.Key && source.has(it.Stream) && name.HasFired(source.Tx, it.Stream, q.Key) {
-					it.Skipped = "the timer with that key has fired; this one has moved itself, and has the new key " + it.Key
+				hasMoved := it.Alias != "" && it.Alias != q.Key
+				if hasMoved && source.has(it.Stream) && name.HasFired(source.Tx, it.Stream, q.Key) {
+					it.Skipped = "that key has fired; this timer has moved itself, and has the new key " + it.Key
 					items = append(items, it)
 				}
 			}

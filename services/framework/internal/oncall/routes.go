@@ -44,8 +44,8 @@ type Service interface {
 // OlderInstance returns the error of a move while an instance of version 0.8 runs. That one would give the handler
 // the new due time, and a recurring timer would then skip or repeat periods.
 func OlderInstance(which string) error {
-	const text = "the instance %s has an older framework, which would change the InputTime of a moved timer: upgrade or stop it first"
-	return web.NewProblem(http.StatusConflict, text, which)
+	return web.NewProblem(http.StatusConflict, "the instance %s has an older framework, "+
+		"which would change the InputTime of a moved timer: upgrade or stop it first", which)
 }
 
 // Routes serve the lists and the actions of a service.
@@ -220,7 +220,8 @@ func (o *Routes) actUnseen(r *web.Request, verb Verb, request *Request) error {
 	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusNotFound || isLoading(err) {
 		return err
 	} else if err != nil && verb == Move && request.To.IsZero() {
-		return web.NewProblem(http.StatusServiceUnavailable, "the move has not finished, and repeating it would postpone some timers twice; give a time instead")
+		return web.NewProblem(http.StatusServiceUnavailable,
+			"the move has not finished, and repeating it would postpone some timers twice; give a time instead")
 	} else if err != nil {
 		return web.NewProblem(http.StatusServiceUnavailable, "the action has not finished; repeat it").WithRetryAfter(1)
 	}

@@ -75,7 +75,7 @@ func (r *Result) Summary(verb Verb, request *Request, items int) (string, error)
 		done, again = "postponed by "+request.By, "move only those again"
 	}
 	if verb == Move && r.Changed > 0 {
-		note = "\na recurring timer keeps its schedule, so one that is postponed will catch up on the periods that it has missed"
+		note = "\na recurring timer keeps its schedule, so a postponed one will catch up on the periods that it misses"
 	}
 	line := fmt.Sprintf("%d %s, %d skipped", r.Changed, done, items-r.Changed)
 	switch {
@@ -84,7 +84,8 @@ func (r *Result) Summary(verb Verb, request *Request, items int) (string, error)
 	case items == 0 && request.IsSingle():
 		return "", ErrNoMatch
 	case request.Preview:
-		return fmt.Sprintf("%d would be %s, %d skipped; nothing has changed, so add --yes to act", r.Changed, done, items-r.Changed) + note, nil
+		line = fmt.Sprintf("%d would be %s, %d skipped", r.Changed, done, items-r.Changed)
+		return line + "; nothing has changed, so add --yes to act" + note, nil
 	case r.Failed > 0:
 		return "", fmt.Errorf("%s; %d of those have failed, so %s once their cause is gone", line, r.Failed, again)
 	case r.Changed == 0 && request.IsSingle():
