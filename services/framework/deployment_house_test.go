@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -48,7 +49,15 @@ type auctionInstance struct {
 	kill       func() // does not wait for the exit
 }
 
+// EmptyPools must precede a bubble that may remove partitions from a state. Pebble pools the channels of the table
+// that lists the removed rows, and a channel of an earlier bubble would crash the process.
+func EmptyPools() {
+	runtime.GC()
+	runtime.GC() // The second collection empties a sync.Pool.
+}
+
 func withHouse(t *testing.T, test func(h *house)) {
+	EmptyPools()
 	bubble.Test(t, func(t *testing.T) {
 		defer time.Sleep(5 * time.Minute) // fasthttp's client has goroutines that outlive Close.
 		h := &house{t: t, pipes: network.NewPipes(), keys: map[int]map[string]bool{}}

@@ -67,6 +67,7 @@ type jobInstance struct {
 }
 
 func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
+	framework.EmptyPools()
 	bubble.Test(t, func(t *testing.T) {
 		defer time.Sleep(5 * time.Minute) // fasthttp's client has goroutines that outlive Close.
 		f := &fleet{t: t, pipes: network.NewPipes(), disk: vfs.NewMem(), slots: 4}
