@@ -192,12 +192,11 @@ cross: ## compile for every platform
 		$(GO) build -buildvcs=false -ldflags '-s -w' -o "$${XDG_CACHE_HOME:-$$HOME/.cache}/stela-cross/$$platform/" ./cmd/stela ./cmd/shop; \
 	done
 
-# The saved seeds start late. Beside all other tests, they would get too little of the processors to end within their limits.
 .PHONY: long
-long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
+long: build ## upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(Regressions|RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
-		./tests/compat ./cmd/stela ./cmd/shop ./tests/crossing ./tests/simtest ./cmd/internal/monitoring
+		-run '^Test(RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
+		./tests/compat ./cmd/stela ./cmd/shop ./tests/crossing ./cmd/internal/monitoring
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
@@ -266,6 +265,11 @@ full: build ## run the tests at their full length, with new seeds
 race: build ## run the tests under the race detector (needs a C compiler)
 	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(APART)' $$($(GO) list ./... | grep -v -e /tests/simtest -e /tests/tidy -e /cmd/ -e /tests/compat -e /tests/crossing -e /tests/endurance)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
+
+# In `make soak`, they are a part of `make full`.
+.PHONY: seeds
+seeds: ## simulate all seeds that once found bugs; run this after a change to the log, replication or the broker
+	@$(GOTEST) seeds $(TAGS) -timeout 40m -run '^TestRegressions$$' ./tests/simtest
 
 .PHONY: sim
 sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// regressions are seeds that have found bugs in the product, with their types of faults. They run in
-// CI. Add the seeds that `make sim` reports, with a description of the bug.
+// regressions are seeds that have found bugs in the product, with their types of faults. The gate runs
+// the first few, and `make seeds` all. Add the seeds that `make sim` reports, with a description of the bug.
 var regressions = []struct {
 	seed   uint64
 	faults string
@@ -37,6 +37,9 @@ var regressions = []struct {
 	{9, withTakeOver, "a quick take-over kept the rows of slices that the home region had deleted"},
 }
 
+// regressionsInGate is how many of them run with -short. All of them take about a quarter of an hour of CPU time.
+const regressionsInGate = 3
+
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
 func faultsOnly() string {
 	var names []string
@@ -47,12 +50,12 @@ func faultsOnly() string {
 }
 
 func TestRegressions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes minutes; runs in `make ci`")
-	}
 	needSynctests(t)
-	binary := mustExecutable(t)
-	for _, r := range regressions {
+	binary, chosen := mustExecutable(t), regressions
+	if testing.Short() {
+		chosen = chosen[:regressionsInGate]
+	}
+	for _, r := range chosen {
 		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
 			t.Parallel()
 			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
