@@ -13,10 +13,10 @@ import (
 const oldRelease = testprogram.PreviousRelease
 
 // oldLevel is its newest feature level.
-const oldLevel = 9
+const oldLevel = 10
 
 // folders are the commits whose data directories are in testdata: each release, and each change of the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959", "a22db31", "0cf3816c", "7eb40cdb", "f516eed6"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959", "a22db31", "0cf3816c", "7eb40cdb", "f516eed6", "06706299"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 

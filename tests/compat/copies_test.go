@@ -16,7 +16,7 @@ import (
 )
 
 // tiered are the releases whose tier, backup and exports are in testdata.
-var tiered = []string{"a22db31", "0cf3816c", "7eb40cdb", "f516eed6"}
+var tiered = []string{"a22db31", "0cf3816c", "7eb40cdb", "f516eed6", "06706299"}
 
 // coldTopics are the topics of fill that move to the tier and are exported.
 var coldTopics = []string{"codecs", "ledger"}

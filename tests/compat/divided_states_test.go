@@ -18,7 +18,7 @@ import (
 )
 
 // divided are the releases whose divided service states are in testdata.
-var divided = []string{"0cf3816c", "7eb40cdb", "f516eed6"}
+var divided = []string{"0cf3816c", "7eb40cdb", "f516eed6", "06706299"}
 
 // TestOldDividedStates opens the directories of three instances of the shop, each of which holds only
 // some partitions of the orders, payments and shipments.

@@ -16,7 +16,7 @@ import (
 )
 
 // withPayments are the releases whose shops with payments in flight are in testdata.
-var withPayments = []string{"f516eed6"}
+var withPayments = []string{"f516eed6", "06706299"}
 
 // noTimeout keeps the stored orders from timing out, however old the test data is.
 const noTimeout = "--payment-timeout=876000h"
@@ -46,6 +46,9 @@ func TestOldPayments(t *testing.T) {
 			s.awaitOutcomes(want)
 			s.verify()
 		})
+		if release != lastWithConditions { // Later releases store each order's timeout.
+			continue
+		}
 		// The timeout ends now if it counts from the placement. The other orders race with theirs, so they may end in any way.
 		t.Run(release+" timeout", func(t *testing.T) {
 			s := open(t)

@@ -21,7 +21,10 @@ import (
 
 // withPendingCalls are the releases whose service states with pending calls and timers are in testdata,
 // by the form in which the service declares them.
-var withPendingCalls = map[string][]string{"conditions": {"7eb40cdb", "f516eed6"}, "explicit": {"f516eed6"}}
+var withPendingCalls = map[string][]string{"conditions": {"7eb40cdb", "f516eed6"}, "explicit": {"f516eed6", "06706299"}}
+
+// withBackfill are those of them whose service has a backfill that only one of its two streams has taken.
+var withBackfill = []string{"06706299"}
 
 // TestOldPendingCalls opens the state of a service that has finished one call and one timer, and that was
 // stopped with another of each pending. Only the pending ones may run, and the call must keep its key.
@@ -35,7 +38,11 @@ func TestOldPendingCalls(t *testing.T) {
 	for form, test := range map[string]func(*parcels, string){"explicit": (*parcels).finishPending, "conditions": (*parcels).retireConditions} {
 		for _, release := range withPendingCalls[form] {
 			for _, disk := range []string{"kept", "empty"} {
-				t.Run(release+"/"+form+"/"+disk, func(t *testing.T) { test(openParcels(t, pendingArchive(release, form), disk), program) })
+				t.Run(release+"/"+form+"/"+disk, func(t *testing.T) {
+					p := openParcels(t, pendingArchive(release, form), disk)
+					p.hasBackfill = slices.Contains(withBackfill, release)
+					test(p, program)
+				})
 			}
 		}
 	}
@@ -83,6 +90,22 @@ func (p *parcels) finishPending(program string) {
 	if got, want := slices.Compact(readLines(p.t, p.attempts)), before[len(before)-1:]; !slices.Equal(got, want) {
 		p.t.Errorf("the carrier has got %q, want %q", got, want)
 	}
+	if p.hasBackfill {
+		p.awaitInsurance("pending")
+		p.awaitInsurance("finished")
+	}
+}
+
+// awaitInsurance waits until a parcel has taken the backfill exactly once.
+func (p *parcels) awaitInsurance(name string) {
+	p.t.Helper()
+	p.await("/parcels/"+name, `"Weight":10`)
+	events, err := p.client().Stream("parcels", name).All(p.t.Context())
+	must(p.t, "read a parcel", err)
+	insured := slices.DeleteFunc(events, func(e client.Event) bool { return e.Type != "insured" })
+	if len(insured) != 1 {
+		p.t.Errorf("parcel %s was insured %d times", name, len(insured))
+	}
 }
 
 // retireConditions upgrades to a program whose call and timers have the names of the conditions.
@@ -124,6 +147,12 @@ func remakePendingCalls(t *testing.T) {
 	})
 	p.await("/parcels/pending", `"Booked":0,"Reminded":0`)
 	testcluster.Stop(t, p.process)
+
+	p.hasBackfill = true
+	p.start(program, "CARRIER=down")
+	p.awaitInsurance("finished")
+	p.await("/parcels/pending", `"Weight":2,`)
+	testcluster.Stop(t, p.process)
 	n.StopAll()
 	pack(t, n.Dir, pendingArchive(oldRelease, "explicit"))
 }
@@ -134,6 +163,7 @@ type parcels struct {
 	address, data, attempts string
 	process                 *process.Process
 	output                  *testcluster.Output
+	hasBackfill             bool
 }
 
 func (n *nodes) newParcels() *parcels {
@@ -146,7 +176,7 @@ func (n *nodes) newParcels() *parcels {
 func (p *parcels) launch(program, variable string) {
 	p.process, p.output = testcluster.Run(p.t, process.Config{
 		Path: program, Args: []string{"--brokers", p.Kafka(1), "--http", p.HTTP(1), "--listen", p.address, "--data", p.data},
-		Env: append(process.Environment(), variable, "ATTEMPTS="+p.attempts),
+		Env: append(process.Environment(), variable, "ATTEMPTS="+p.attempts, fmt.Sprint("BACKFILL=", p.hasBackfill)),
 	})
 }
 

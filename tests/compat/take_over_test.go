@@ -22,7 +22,7 @@ import (
 
 // takenOver are the releases whose directories after a take-over are in testdata. Node 3 has taken over,
 // node 1 is fenced, and node 2 has not returned yet. The last two have writes that node 3 lacks.
-var takenOver = []string{"7eb40cdb", "f516eed6"}
+var takenOver = []string{"7eb40cdb", "f516eed6", "06706299"}
 
 func TestOldTakeOver(t *testing.T) {
 	if *remake {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"time"
 
@@ -17,9 +18,23 @@ func declare(c *framework.Entity[parcel]) {
 		expire.Start(d, d.Now().Add(100*365*24*time.Hour), expired{})
 		return d.Append(e)
 	})
+	if os.Getenv("BACKFILL") == "true" {
+		framework.Event(c, "insured", func(s *parcel, _ insured) { s.Weight += 100 })
+		framework.Backfill(c, "insure", insure)
+	}
 	if os.Getenv("RETIRE") != "" {
 		c.RetireCall("book")
 		c.RetireTimer("remind")
 		c.RetireTimer("expire")
 	}
+}
+
+type insured struct{}
+
+// insure adds the weight of a sturdy box. While the carrier is down, it fails for a parcel that is not booked.
+func insure(d *framework.Decider, s parcel) error {
+	if s.Booked == 0 && os.Getenv("CARRIER") == "down" {
+		return errors.New("the carrier is down")
+	}
+	return d.Append(insured{})
 }
