@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -36,7 +37,10 @@ func TestOldDividedStates(t *testing.T) {
 				s.verify()
 			}
 			report := testshop.Audit(t, shops[0].flags()...)
-			report.Offsets = n.withoutBackfills(report.Offsets)
+			withoutBackfills := n.withoutBackfills(report.Offsets)
+			if slices.Index(divided, release) <= slices.Index(divided, lastWithConditions) { // Later data has them already.
+				report.Offsets = withoutBackfills
+			}
 			if diff := cmp.Diff(readLines(t, "testdata/"+release+"-divided.txt"), describeAudit(report)); diff != "" {
 				t.Errorf("old release (-), this release (+):\n%s", diff)
 			}
