@@ -72,7 +72,7 @@ func TestProcessBackup(t *testing.T) {
 
 	stale := filepath.Join(s.dir, "stale")
 	s.check(os.Mkdir(stale, 0o700))
-	for _, role := range shop.Stateful() {
+	for _, role := range rolesWithState() {
 		s.check(os.Rename(filepath.Join(s.data(), role), filepath.Join(stale, role)))
 	}
 	s.runQuietly(&results, "rebuild", "--all", "--from-backup", location, "--at", point)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/shop"
+	"github.com/stela-db/stela/services/shop/notification"
 )
 
 func newConfirmRestore(g *globalFlags) *cobra.Command {
@@ -39,7 +38,11 @@ func (g *globalFlags) confirmRestore(ctx context.Context, topic string) error {
 			role = t.Writer
 		}
 	}
-	if !slices.Contains(shop.Stateful(), role) {
+	if topic == notification.Topic {
+		role = event.Notification
+	}
+	definition, err := g.config().Definition(role)
+	if err != nil {
 		return command.Usagef("--topic is %q; name the topic of a service's events, such as %s", topic, event.PaymentEvents)
 	}
 	log, err := client.New(g.config().Client)
@@ -49,7 +52,7 @@ func (g *globalFlags) confirmRestore(ctx context.Context, topic string) error {
 	defer log.Close()
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	events, err := framework.ConfirmRestore(ctx, log, framework.Definition{Name: role, Topic: topic})
+	events, err := framework.ConfirmRestore(ctx, log, definition)
 	if err != nil {
 		return err
 	}

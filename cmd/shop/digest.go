@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/state"
@@ -49,17 +50,32 @@ a stopped service is read from its directory under --data.`,
 	return cmd
 }
 
-// selectedRoles returns the services that were named, or all.
+// selectedRoles returns the services that were named, or all that orders need.
 func selectedRoles(args []string) ([]string, error) {
 	if len(args) == 0 {
 		return shop.Stateful(), nil
 	}
 	for _, role := range args {
-		if !slices.Contains(shop.Stateful(), role) {
-			return nil, command.Usagef("%q has no state derived from the log; use %s", role, strings.Join(shop.Stateful(), ", "))
+		if !slices.Contains(rolesWithState(), role) {
+			return nil, command.Usagef("%q has no state derived from the log; use %s", role, strings.Join(rolesWithState(), ", "))
 		}
 	}
 	return args, nil
+}
+
+func rolesWithState() []string { return append(shop.Stateful(), event.Notification) }
+
+// watchedRoles is selectedRoles for the commands that find and remove trouble. Without a name, it includes the
+// notification service if that runs.
+func (g *globalFlags) watchedRoles(ctx context.Context, args []string) ([]string, error) {
+	if len(args) > 0 {
+		return selectedRoles(args)
+	}
+	// A shop may run without the service, and something else may then have its port.
+	if service, _ := g.aliveService(ctx, event.Notification); service != nil {
+		return rolesWithState(), nil
+	}
+	return shop.Stateful(), nil
 }
 
 // An absentError says that a service is not running and has no state.

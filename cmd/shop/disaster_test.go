@@ -248,7 +248,7 @@ func (d *disaster) resumeShop(point time.Time) {
 	}
 	check("restored", restored)
 	d.cluster.StartAll()
-	for _, role := range shop.Stateful() {
+	for _, role := range rolesWithState() {
 		d.check(os.RemoveAll(filepath.Join(d.data(), role)))
 	}
 	d.up(shopRoles()...)

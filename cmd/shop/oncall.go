@@ -104,7 +104,7 @@ type pendingCall func(c *framework.Client, role string, visit func([]framework.P
 
 // printPending prints the items that call visits in the running services.
 func (g *globalFlags) printPending(ctx context.Context, kind framework.PendingKind, args []string, call pendingCall) error {
-	roles, err := selectedRoles(args)
+	roles, err := g.watchedRoles(ctx, args)
 	if err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ running are read from its directory under --data.`,
 }
 
 func (g *globalFlags) listParked(ctx context.Context, args []string, limit int) error {
-	roles, err := selectedRoles(args)
+	roles, err := g.watchedRoles(ctx, args)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ applies to all instances of the service and to rebuilds.`,
 
 // changeParked calls change for running services and prints the results.
 func (g *globalFlags) changeParked(ctx context.Context, args []string, head string, change func(context.Context, *framework.Client) (framework.ParkedChange, error)) error {
-	roles, err := selectedRoles(args)
+	roles, err := g.watchedRoles(ctx, args)
 	if err != nil {
 		return err
 	}

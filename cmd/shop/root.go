@@ -215,7 +215,7 @@ func withHint(err error) error {
 		return explainProblem(problem)
 	case errors.Is(err, framework.ErrRestored): // Each service would name only its own directory.
 		return command.WithHint(framework.ErrRestored, "move %s out of --data and start again, but keep psp, which is the ledger; after 'stela recover' also delete the topics *-checkpoints",
-			strings.Join(shop.Stateful(), ", "))
+			strings.Join(rolesWithState(), ", "))
 	case errors.Is(err, shop.ErrOtherProvider):
 		return command.WithHint(err, "two payment providers would charge customers twice: restart 'shop up' there, or add --new-payment-provider here if the old one is lost")
 	case errors.Is(err, client.ErrOtherCluster):

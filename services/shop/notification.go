@@ -6,6 +6,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/shop/mail"
 	"github.com/stela-db/stela/services/shop/notification"
 	"github.com/stela-db/stela/services/web"
@@ -18,9 +19,9 @@ func (c Config) runNotification(ctx context.Context, log *client.Client, address
 	}
 	server := web.NewClient(mailAddress, c.Client.Dial, c.Client.Security)
 	defer server.Close()
-	return notification.New(notification.Config{
-		Client: log, Mail: server, Topics: Topics(), Address: address, AllowedHosts: c.AllowedHosts,
-		Listen: c.Listen, Guard: c.guard, Logger: logger,
+	return framework.New(notification.Definition(log, server), framework.Config{
+		Client: log, Topics: append(Topics(), notification.Topics()...), State: c.StateOf(event.Notification),
+		Address: address, AllowedHosts: c.AllowedHosts, Listen: c.Listen, Guard: c.guard, Now: c.Now, Logger: logger,
 	}).Run(ctx)
 }
 

@@ -10,7 +10,7 @@
 //	shipping      +4  owns shipping-events
 //	query         +5  read model
 //	psp           +6  payment provider (a test double)
-//	notification  +7  confirms shipped orders      no state; calls mail
+//	notification  +7  owns order-notifications     calls mail
 //	mail          +8  mail server (a test double)  no state
 //
 // +N is the port, relative to that of the gateway. Each role with a state has its own directory below Config.Data. Roles share state only
@@ -43,6 +43,7 @@ import (
 	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/shop/internal/roles"
 	"github.com/stela-db/stela/services/shop/inventory"
+	"github.com/stela-db/stela/services/shop/notification"
 	"github.com/stela-db/stela/services/shop/order"
 	"github.com/stela-db/stela/services/shop/payment"
 	"github.com/stela-db/stela/services/shop/psp"
@@ -64,7 +65,8 @@ func Roles() []string { return roles.All() }
 // CoreRoles returns the roles that orders need: all but notification and mail.
 func CoreRoles() []string { return roles.Core() }
 
-// Stateful returns the roles whose state is folded from the log and can be rebuilt.
+// Stateful returns those of CoreRoles whose state is folded from the log and can be rebuilt. The state of notification
+// can be rebuilt too, but a shop may run without that role.
 func Stateful() []string {
 	return []string{event.Order, event.Payment, event.Inventory, event.Shipping, event.Query}
 }
@@ -217,12 +219,14 @@ func (c Config) Definition(role string) (framework.Definition, error) {
 		return shipping.New().Definition(), nil
 	case event.Query:
 		return query.Definition(), nil
+	case event.Notification:
+		return notification.Definition(nil, nil), nil
 	}
 	return framework.Definition{}, fmt.Errorf("%q has no state; services with state are %v", role, Stateful())
 }
 
 // Run runs the roles until ctx ends, and then returns nil. If one of them fails, it stops the others and returns the
-// error.
+// error. A failure of notification stops no role that orders need.
 func Run(ctx context.Context, config Config) error {
 	onDisk, allRoles := config.FS == nil, len(config.Roles) == 0
 	config = config.withDefaults()
@@ -261,7 +265,12 @@ func Run(ctx context.Context, config Config) error {
 	)
 	for _, role := range config.Roles {
 		wait.Go(func() {
-			if err := config.run(ctx, role); err != nil {
+			err := config.run(ctx, role)
+			if err != nil && role == event.Notification && slices.ContainsFunc(config.Roles, isCore) {
+				config.Logger.Error("notification has stopped, so no confirmations are sent from here", "error", err)
+				return
+			}
+			if err != nil {
 				mu.Lock()
 				errs = append(errs, err)
 				mu.Unlock()
@@ -272,6 +281,8 @@ func Run(ctx context.Context, config Config) error {
 	wait.Wait()
 	return errors.Join(errs...)
 }
+
+func isCore(role string) bool { return slices.Contains(CoreRoles(), role) }
 
 // listenAll opens the listeners of all roles. This happens first, so that a shop whose ports are in use changes nothing
 // that others see. With mayOmit, it leaves out the optional roles if one of them has no port, since

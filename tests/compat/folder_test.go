@@ -20,7 +20,7 @@ import (
 
 // added matches what newer services add to the data: the address of the payment provider, their
 // checkpoints and routes, and the topics of the customers' keys, of mails and of dead letters.
-var added = regexp.MustCompile(`^(topic (payment-provider|order-keys|order-mails|dlq\.notification|[a-z-]+-checkpoints|[a-z]+-input-routes) |record (payment-provider|[a-z-]+-checkpoints|[a-z]+-input-routes)/0 )`)
+var added = regexp.MustCompile(`^(topic (payment-provider|order-keys|order-mails|order-notifications|dlq\.notification|[a-z-]+-checkpoints|[a-z]+-input-routes) |record (payment-provider|[a-z-]+-checkpoints|[a-z]+-input-routes)/0 |record order-notifications/)`)
 
 // TestOldFolder opens data directories of old releases, one of a single node with the order services and those of three
 // nodes, and compares their content with what the old release reported, before and after this release has written to

@@ -70,8 +70,6 @@ func startSecuredShop(t *testing.T) *securedShop {
 		s.allow(kadm.NewACLs().Topics(prefix).Allow("User:shop").AllowHosts().Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternPrefixed))
 	}
 	s.allow(kadm.NewACLs().Clusters().Allow("User:shop").AllowHosts().Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
-	s.allow(kadm.NewACLs().Groups("notification").Allow("User:shop").AllowHosts().Operations(kadm.OpRead, kadm.OpAlterConfigs).ResourcePatternType(kadm.ACLPatternLiteral))
-	s.allow(kadm.NewACLs().Topics("dlq.notification").Allow("User:shop").AllowHosts().Operations(kadm.OpCreate, kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
 	log.Security = s.as("shop")
 	s.log = log
 	ctx, cancel := context.WithCancel(context.Background())

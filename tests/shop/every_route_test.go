@@ -16,7 +16,6 @@ import (
 	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/shop/inventory"
 	"github.com/stela-db/stela/services/shop/mail"
-	"github.com/stela-db/stela/services/shop/notification"
 	"github.com/stela-db/stela/services/shop/psp"
 	"github.com/stela-db/stela/services/shop/query"
 	"github.com/stela-db/stela/services/web"
@@ -36,8 +35,6 @@ func routesOf(t *testing.T, role string) []string {
 		return g.Routes()
 	case psp.Name:
 		return psp.New(psp.Config{}).Routes()
-	case event.Notification:
-		return notification.New(notification.Config{}).Routes()
 	case event.Mail:
 		return mail.New(mail.Config{}).Routes()
 	}

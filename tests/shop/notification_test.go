@@ -1,16 +1,13 @@
 package shop_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/shop/gateway"
@@ -37,7 +35,6 @@ type mailShop struct {
 	t        *testing.T
 	pipes    *network.Pipes
 	log      *client.Client
-	queue    *client.Queue
 	disk     vfs.FS
 	stopCore func() // Idle services make minutes of virtual time slow.
 }
@@ -65,7 +62,6 @@ func withVirtualNode(t *testing.T, test func(t *testing.T, s *mailShop)) {
 		s.log, err = client.New(client.Config{Brokers: []string{"n:9092"}, HTTP: []string{"n:9644"}, Dial: s.dial("test")})
 		succeed(t, err)
 		defer s.log.Close()
-		s.queue = s.log.Queue(notification.Queue)
 		synctest.Wait() // A new cluster offers transactions only once it has raised its feature level.
 		test(t, s)
 	})
@@ -107,10 +103,9 @@ func (s *mailShop) runPost() (stop func()) {
 	return s.run("post", shop.Config{Roles: []string{event.Notification, event.Mail}})
 }
 
-// until waits long enough for a message to reach the delivery limit.
 func (s *mailShop) until(what string, check func(context.Context) error) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 20*time.Minute)
+	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
 	defer cancel()
 	if err := testcluster.Poll(ctx, check); err != nil {
 		s.t.Fatalf("%s: %v", what, err)
@@ -159,36 +154,51 @@ func (s *mailShop) ship(ids ...string) {
 	}
 }
 
-func (s *mailShop) awaitQueue(what string, reached func(client.QueueStatus) bool) {
+// awaitCalls waits until the service has read all orders, and has only so many calls left, all of them failing.
+func (s *mailShop) awaitCalls(failing int64) {
 	s.t.Helper()
-	s.until(what, func(ctx context.Context) error {
-		if status, err := s.queue.Describe(ctx); err != nil || !reached(status) {
-			return fmt.Errorf("%+v, error %w", status.QueueCounts, err)
+	s.until("the calls", func(context.Context) error {
+		var status framework.Status
+		s.call("post", event.Notification, web.Call{Path: "/ops/status", Into: &status})
+		if status.State != "ready" || status.LagEvents != failing || status.FailingCalls != failing {
+			return fmt.Errorf("%+v", status)
 		}
 		return nil
 	})
 }
 
-// expect waits until the queue is empty, and checks its dead letters and the orders with a mail.
-func (s *mailShop) expect(deadLetters int64, orders ...string) {
+// expect waits until the orders with a mail are the given ones, and the other calls are failing.
+func (s *mailShop) expect(failing int64, orders ...string) {
 	s.t.Helper()
-	s.awaitQueue("an empty queue", func(q client.QueueStatus) bool { return q.Backlog == 0 && q.DeadLetters == deadLetters })
-	var mails []api.SentMail
-	s.call("post", event.Mail, web.Call{Path: "/v1/mails", Into: &mails})
-	var got []string
-	for _, m := range mails {
-		got = append(got, m.Key)
-	}
-	if slices.Sort(got); !slices.Equal(got, orders) {
-		s.t.Fatalf("mails for %v, want %v", got, orders)
-	}
+	s.until("the mails", func(context.Context) error {
+		s.awaitCalls(failing)
+		var mails []api.SentMail
+		s.call("post", event.Mail, web.Call{Path: "/v1/mails", Into: &mails})
+		var got []string
+		for _, m := range mails {
+			got = append(got, m.Key)
+		}
+		if slices.Sort(got); !slices.Equal(got, orders) {
+			return fmt.Errorf("mails for %v, want %v", got, orders)
+		}
+		return nil
+	})
 }
 
-func (s *mailShop) redrive() {
+// awaitEnd waits for the last event of an order's confirmation, and returns the data of all its records.
+func (s *mailShop) awaitEnd(order, eventType string) (data string) {
 	s.t.Helper()
-	if result, err := s.queue.Redrive(s.t.Context(), 10); err != nil || result != (client.Redriven{Returned: 1}) {
-		s.t.Fatalf("redrive: %+v, %v", result, err)
-	}
+	s.until(eventType, func(ctx context.Context) error {
+		events, err := s.log.Stream(notification.Topic, order).All(ctx)
+		if err != nil || events[len(events)-1].Type != eventType {
+			return fmt.Errorf("%d events, error %w", len(events), err)
+		}
+		for _, e := range events {
+			data += string(e.Data)
+		}
+		return nil
+	})
+	return data
 }
 
 func TestEachShippedOrderGetsOneMail(t *testing.T) {
@@ -196,101 +206,70 @@ func TestEachShippedOrderGetsOneMail(t *testing.T) {
 		stop := s.runPost()
 		defer func() { stop() }()
 		s.ship("flaky-1")
-		// The second attempt has sent the mail and failed, and the restart makes the server forget it.
-		s.awaitQueue("two failures", func(q client.QueueStatus) bool { return q.Retried >= 2 })
+		s.awaitCalls(1)
 		stop()
 		s.ship("ada", "flaky-2")
 		s.order("poor", "declined", api.Declined)
-		stop = s.runPost()
-		defer s.run("twin", shop.Config{Roles: []string{event.Notification, event.Mail}})()
-		s.expect(0, "ada", "flaky-1", "flaky-2")
-
-		succeed(t, s.queue.Reset(t.Context(), event.OrderEvents, "earliest"))
-		s.expect(0, "ada", "flaky-1", "flaky-2")
-	})
-}
-
-func TestRejectedMailIsRedriven(t *testing.T) {
-	withMailShop(t, func(t *testing.T, s *mailShop) {
-		defer s.runPost()()
-		s.ship("ada", "bounce")
-		s.expect(1, "ada")
-		s.awaitQueue("no retry", func(q client.QueueStatus) bool { return q.Retried == 0 })
-
-		inspector := s.log.Queue("inspector")
-		_, err := inspector.Declare(t.Context(), client.QueueConfig{Topics: []string{notification.DeadLetters}})
-		succeed(t, err)
-		letters, err := inspector.Receive(t.Context(), notification.DeadLetters, 10, time.Second)
-		if err != nil || len(letters) != 1 || letters[0].Key != nil || letters[0].Value != nil || strings.Contains(fmt.Sprintf("%s", letters[0].Headers), "bounce") {
-			t.Fatalf("want one dead letter without a copy, got %+v, %v", letters, err)
-		}
-
-		s.setMode(mail.ModeOK)
-		s.redrive()
-		s.expect(0, "ada", "bounce")
-	})
-}
-
-func TestMailReachesTheDeliveryLimit(t *testing.T) {
-	withMailShop(t, func(t *testing.T, s *mailShop) {
-		defer s.runPost()()
-		s.setMode(mail.ModeDown)
-		s.ship("ada")
-		s.stopCore()
-		time.Sleep(8 * time.Minute) // virtual; cheaper than polling through the back-off
-		s.expect(1)
-		s.awaitQueue("nine retries", func(q client.QueueStatus) bool { return q.Retried == 9 })
-		s.setMode(mail.ModeOK)
-		s.redrive()
-		s.expect(0, "ada")
-	})
-}
-
-func TestOldOrdersGetNoMail(t *testing.T) {
-	withMailShop(t, func(_ *testing.T, s *mailShop) {
-		s.ship("old")
-		s.stopCore()
-		time.Sleep(11 * time.Minute) // virtual
-		s.runCore()
-		s.ship("recent")
-		defer s.runPost()()
-		s.expect(0, "recent")
-	})
-}
-
-func TestNotificationWaitsAndSaysSoOnce(t *testing.T) {
-	for reason, rejection := range map[string]*web.Problem{
-		"rejects the queue": {Status: http.StatusBadRequest, Type: "urn:stela:problem:bad-request"},
-		"stela acl allow":   {Status: http.StatusForbidden, Type: "urn:stela:problem:not-authorized"},
-	} {
-		t.Run(reason, func(t *testing.T) {
-			withVirtualNode(t, func(t *testing.T, s *mailShop) {
-				attempts, node := new(atomic.Int64), web.NewServer("node", nil)
-				node.Handle(http.MethodPut, "/v1/queues/{name}", func(*web.Request) error {
-					attempts.Add(1)
-					return rejection
-				})
-				go func() { _ = node.Run(t.Context(), "other:9644", s.pipes.Host("other").Listen) }()
-				var logged bytes.Buffer
-				stop := s.run("post", shop.Config{
-					Roles: []string{event.Notification}, Client: client.Config{HTTP: []string{"other:9644"}},
-					Logger: slog.New(slog.NewTextHandler(&logged, nil)),
-				})
-				s.until("five attempts", func(context.Context) error {
-					if attempts.Load() < 5 {
-						return fmt.Errorf("%d so far", attempts.Load())
-					}
-					return nil
-				})
-				var status struct{ State, Detail string }
-				s.call("post", event.Notification, web.Call{Path: "/ops/status", Into: &status})
-				stop()
-				if status.State != "waiting" || !strings.Contains(status.Detail, reason) || strings.Count(logged.String(), reason) != 1 {
-					t.Errorf("status %+v, log:\n%s", status, &logged)
-				}
-			})
+		// The service skips an event of another type, even one that it could not decode.
+		_, err := s.log.Stream(event.OrderEvents, "bob").Append(t.Context(), client.ExpectAny, client.Event{
+			ID: "1", Type: "order.paid", Source: event.Source(event.Order), Data: []byte(`"no object"`),
 		})
-	}
+		succeed(t, err)
+		stop = s.runPost()
+		s.expect(0, "ada", "flaky-1", "flaky-2")
+	})
+}
+
+func TestFailingMailIsSentOrGivenUpOrErased(t *testing.T) {
+	withMailShop(t, func(t *testing.T, s *mailShop) {
+		defer s.runPost()()
+		s.ship("ada", "bounce-1", "bounce-2", "bounce-3")
+		s.stopCore()
+		s.expect(3, "ada")
+
+		s.call("post", event.Notification, web.Call{
+			Method: http.MethodPost, Path: "/ops/calls/give-up",
+			Body: map[string]string{"stream": "bounce-1", "reason": "she has no mailbox"},
+		})
+		s.awaitEnd("bounce-1", "confirmation.abandoned")
+		s.erase("bounce-2")
+		if data := s.awaitEnd("bounce-2", "confirmation.abandoned"); !strings.Contains(data, "order_erased") {
+			t.Errorf("the stream has %s", data)
+		}
+		s.setMode(mail.ModeOK)
+		s.expect(0, "ada", "bounce-3")
+	})
+}
+
+// Version 0.8 has sent mails from a queue, with the same keys, and has left no state.
+func TestFirstStartSendsOnlyTheMissingMails(t *testing.T) {
+	withMailShop(t, func(t *testing.T, s *mailShop) {
+		s.ship("ada", "bounce-redriven", "bounce-dead", "waiting")
+		s.stopCore()
+		stop := s.run("post", shop.Config{Roles: []string{event.Mail}})
+		s.setMode(mail.ModeOK)
+		for _, order := range []string{"ada", "bounce-redriven"} {
+			body := api.Mail{Key: order, To: order}
+			s.call("post", event.Mail, web.Call{Method: http.MethodPost, Path: "/v1/mails", Body: body})
+		}
+		stop()
+		time.Sleep(11 * time.Minute) // virtual
+		defer s.runPost()()
+		s.expect(1, "ada", "bounce-redriven", "waiting")
+		s.awaitEnd("bounce-redriven", "confirmation.sent")
+	})
+}
+
+func TestFailureOfNotificationStopsNoOrder(t *testing.T) {
+	withVirtualNode(t, func(t *testing.T, s *mailShop) {
+		disk := vfs.NewMem()
+		succeed(t, disk.MkdirAll("data", 0o700))
+		file, err := disk.Create("data/notification", vfs.WriteCategoryUnspecified) // It is in the directory's place.
+		succeed(t, err)
+		succeed(t, file.Close())
+		defer s.run("shop", shop.Config{FS: disk, Data: "data"})()
+		s.ship("ada")
+	})
 }
 
 // A shop of an earlier release needed two ports fewer, which something else may use.
@@ -316,51 +295,11 @@ func TestShopStartsWithoutThePortsForMail(t *testing.T) {
 	})
 }
 
-func TestDeletedDeadLetterTopicIsReportedAndCreatedAgain(t *testing.T) {
-	withMailShop(t, func(t *testing.T, s *mailShop) {
-		stop := s.runPost()
-		s.ship("ada")
-		s.expect(0, "ada")
-		node := web.NewClient("n:9644", s.dial("test"))
-		defer node.Close()
-		_, err := node.Do(t.Context(), web.Call{Method: http.MethodDelete, Path: "/v1/topics/" + notification.DeadLetters})
-		succeed(t, err)
-		s.ship("bounce")
-		s.awaitDetail(notification.DeadLetters)
-		stop()
-		defer s.runPost()()
-		s.expect(1, "ada")
-	})
-}
-
-func TestStatusNamesAFailingMailServer(t *testing.T) {
-	withMailShop(t, func(_ *testing.T, s *mailShop) {
-		defer s.runPost()()
-		s.setMode(mail.ModeDown)
-		s.ship("ada")
-		s.awaitDetail("its last mail failed")
-	})
-}
-
-func (s *mailShop) awaitDetail(text string) {
+func (s *mailShop) erase(order string) {
 	s.t.Helper()
-	s.until("a status with "+text, func(context.Context) error {
-		var status struct{ Detail string }
-		if s.call("post", event.Notification, web.Call{Path: "/ops/status", Into: &status}); !strings.Contains(status.Detail, text) {
-			return fmt.Errorf("the detail is %q", status.Detail)
-		}
-		return nil
-	})
-}
-
-func TestUnreadableEventOfAnotherTypeIsNoDeadLetter(t *testing.T) {
-	withMailShop(t, func(t *testing.T, s *mailShop) {
-		s.ship("ada")
-		s.stopCore()
-		_, err := s.log.Stream(event.OrderEvents, "bob").Append(t.Context(), client.ExpectAny,
-			client.Event{ID: "1", Type: "order.paid", Source: event.Source(event.Order), Time: time.Now(), Data: []byte(`"no object"`)})
-		succeed(t, err)
-		defer s.runPost()()
-		s.expect(0, "ada")
-	})
+	node := web.NewClient("n:9644", s.dial("test"))
+	defer node.Close()
+	path := "/v1/topics/" + event.OrderEvents + "/streams/" + order + "?before=end&erase=true"
+	_, err := node.Do(s.t.Context(), web.Call{Method: http.MethodDelete, Path: path})
+	succeed(s.t, err)
 }

@@ -13,6 +13,7 @@ package mail
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -98,6 +99,16 @@ func (s *Server) serveSend(r *web.Request) error {
 		return web.NewProblem(http.StatusUnprocessableEntity, "a mail needs a recipient, and an order's id as its key")
 	}
 	send, failure := s.decide(m)
+	if problem, ok := errors.AsType[*web.Problem](failure); ok && problem.Status == http.StatusUnprocessableEntity {
+		// The repeat of a mail that another mode has sent must not bounce.
+		isSent, err := s.outbox.has(r.Context(), m.Key)
+		if err != nil {
+			return web.NewProblem(http.StatusServiceUnavailable, "read the outbox: %v", err)
+		}
+		if isSent {
+			failure = nil
+		}
+	}
 	if send {
 		if err := s.outbox.add(r.Context(), m); err != nil {
 			return web.NewProblem(http.StatusServiceUnavailable, "write the outbox: %v", err)

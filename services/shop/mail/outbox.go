@@ -17,7 +17,7 @@ const (
 )
 
 // An outbox has the sent mails, each as a stream with one event. It is in the log so that all
-// servers share it: a worker of another process may repeat a mail at its own server.
+// servers share it: an instance in another process may repeat a mail at its own server.
 type outbox struct {
 	log     *client.Client
 	created atomic.Bool // The first request creates the topic, so the server starts without any ACL.
@@ -49,6 +49,17 @@ func (o *outbox) add(ctx context.Context, m api.Mail) error {
 		o.created.Store(false)
 	}
 	return err
+}
+
+// has reports whether a key has a mail.
+func (o *outbox) has(ctx context.Context, key string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	_, _, err := o.log.Stream(event.OrderMails, key).Read(ctx, client.ReadRequest{Limit: 1})
+	if errors.Is(err, client.ErrStreamNotFound) || client.IsUnknownTopic(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // newest returns up to limit mails, the newest first.

@@ -1,81 +1,118 @@
-// Package notification mails a confirmation for each order that has shipped.
+// Package notification owns order-notifications: it mails a confirmation for each order that has shipped.
 //
-// Its workers take order-events through a queue, which keeps the attempts and the dead letters, so
-// the service has no state. The mail server drops the repeats of a mail by their key.
+// The order's id is the mail's key, by which the mail server drops a repeat. A mail that fails is sent again until it
+// succeeds or an operator gives it up.
 //
 // This package is part of Stela's implementation, and its API may change in any release.
 package notification
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/shop/api"
 	"github.com/stela-db/stela/services/web"
 )
 
-// The names of the queue and of the topic with its dead letters.
+// Topic has the service's events. The ACLs of the services' user cover order-* but not notification-*.
+const Topic = "order-notifications"
+
 const (
-	Queue       = "notification"
-	DeadLetters = "dlq.notification"
+	checkpointTopic = "order-notification-checkpoints"
+	// With as many partitions as order-events, an instance reads only the orders that it confirms.
+	partitions = 6
 )
 
-// maxAge is the age up to which the service's first start confirms orders that had shipped before.
-const maxAge = 10 * time.Minute
-
-// work sends confirmations until ctx ends.
-func (s *Service) work(ctx context.Context) error {
-	queue := s.config.Client.Queue(Queue)
-	_, err := queue.Declare(ctx, client.QueueConfig{
-		Topics:      []string{event.OrderEvents},
-		From:        s.started.Add(-maxAge).Format(time.RFC3339), // Old orders get no mail.
-		DeadLetters: DeadLetters,
-		Configs: map[string]string{
-			"share.retry.backoff.ms":     "1000", // 1 s, 2 s, 4 s, ...
-			"share.delivery.count.limit": "10",
-			// A copy would outlive the erasure of its order.
-			"errors.deadletterqueue.copy.record.enable": "false",
-		},
-	})
-	if err != nil {
-		return err
-	}
-	// This only saves work, so it may fail, as it does until all nodes are upgraded.
-	_, _ = queue.Declare(ctx, client.QueueConfig{Configs: map[string]string{"share.event.types": event.OrderShipped{}.EventType()}})
-	s.setWaiting("")
-	defer func() { s.started = time.Now() }() // The queue may have been deleted.
-	return queue.Work(ctx, client.WorkerConfig{Topic: event.OrderEvents}, s.confirm)
+// A confirmation is the row of one order.
+type confirmation struct {
+	Ended bool `json:"ended,omitempty"`
 }
 
-// confirm handles one event. After an error, the queue delivers the event again.
-func (s *Service) confirm(ctx context.Context, m *client.Message) error {
-	e, err := decode(m)
-	if err != nil {
-		return client.Reject(err)
+// A request leaves out the recipient, because a copy would outlive the erasure of the order.
+type request struct {
+	Order string `json:"order"`
+}
+
+type (
+	sent      struct{}
+	abandoned struct {
+		Reason string `json:"reason"`
 	}
-	order, shipped := e.(event.OrderShipped)
-	if !shipped {
+)
+
+// Definition returns the service. It reads recipients through log, and sends to the mail server through mail. Both may
+// be nil in a definition that does not run.
+func Definition(log *client.Client, mail *web.Client) framework.Definition {
+	c := framework.NewEntity[confirmation](event.Notification)
+	c.SetTopic(Topic, partitions)
+	c.Divide()
+	c.Trust(event.OrderEvents, event.Order, event.Types()...)
+
+	framework.Event(c, "confirmation.sent", func(s *confirmation, _ sent) { s.Ended = true })
+	framework.Event(c, "confirmation.abandoned", func(s *confirmation, _ abandoned) { s.Ended = true })
+
+	mails := framework.NewCall(c, "mail", sender{log, mail}.send, record)
+	framework.OnFailure(c, mails, func(d *framework.Decider, _ confirmation, _ request, f framework.Failure) error {
+		return d.Append(abandoned{Reason: string(f.Cause)})
+	})
+	confirm := func(d *framework.Decider, s confirmation, _ event.OrderShipped) error {
+		if !s.Ended && len(mails.Pending(d)) == 0 {
+			mails.Start(d, request{Order: d.Stream()})
+		}
 		return nil
 	}
-	err = s.send(ctx, api.Mail{Key: order.OrderID, To: order.CustomerID, Subject: "Order " + order.OrderID + " is on its way"})
-	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusUnprocessableEntity {
-		return client.Reject(err) // Another attempt would bounce too.
-	}
-	s.failing.Store(err != nil)
-	return err
+	framework.On(c, event.OrderEvents, "order.shipped", nil, confirm)
+	// No order may miss its mail, and the mail server drops those that it has already sent.
+	c.StartAt(event.OrderEvents, "order.shipped", time.Time{})
+
+	definition := c.Definition()
+	definition.CheckpointTopic = checkpointTopic
+	return definition
 }
 
-// decode returns a message's event. It is nil if the event is erased, is of another type, or was
-// not written by the order service.
-func decode(m *client.Message) (event.Event, error) {
-	if kind, _ := m.LastHeader(event.HeaderType); m.Erased() || string(kind) != (event.OrderShipped{}).EventType() {
-		return nil, nil
+// Topics returns the topic to create.
+func Topics() []client.Topic { return []client.Topic{client.EventStoreTopic(Topic, partitions)} }
+
+func record(d *framework.Decider, _ confirmation, _ request, isSent bool) error {
+	if !isSent {
+		return d.Append(abandoned{Reason: "order_erased"})
 	}
-	stored := event.StoredEvent{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
-	err := stored.Decode(m.LastHeader, m.Value)
-	return stored.Data, err
+	return d.Append(sent{})
+}
+
+type sender struct {
+	log  *client.Client
+	mail *web.Client
+}
+
+// send returns false if the order has been erased, and so has no recipient.
+func (s sender) send(ctx context.Context, _ string, r request) (bool, error) {
+	recipient, err := s.recipientOf(ctx, r.Order)
+	if err != nil || recipient == "" {
+		return false, err
+	}
+	mail := api.Mail{Key: r.Order, To: recipient, Subject: "Order " + r.Order + " is on its way"}
+	_, err = s.mail.Do(ctx, web.Call{Method: http.MethodPost, Path: "/v1/mails", Body: mail})
+	return err == nil, err
+}
+
+func (s sender) recipientOf(ctx context.Context, order string) (string, error) {
+	events, err := s.log.Stream(event.OrderEvents, order).All(ctx)
+	if errors.Is(err, client.ErrStreamNotFound) {
+		return "", nil
+	}
+	for i := range events {
+		var shipped event.OrderShipped
+		if e := &events[i]; e.Type == shipped.EventType() && e.Source == event.Source(event.Order) && !e.Erased() {
+			err := json.Unmarshal(e.Data, &shipped)
+			return shipped.CustomerID, err
+		}
+	}
+	return "", err
 }

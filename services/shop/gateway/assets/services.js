@@ -10,7 +10,7 @@ import { badge, button, errorNotice, notice, table } from './widgets.js';
 /** @typedef {{ state: string, events: number, total: number, digestRebuilt?: string, error?: string }} Rebuild */
 
 // These services have no database that is built from the log.
-const withoutRebuild = ['psp', 'notification', 'mail'];
+const withoutRebuild = ['psp', 'mail'];
 
 /**
  * @param {string} name
