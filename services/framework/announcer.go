@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/parking"
 	"github.com/stela-db/stela/services/framework/internal/progress"
@@ -18,7 +19,7 @@ import (
 const (
 	// announcePeriod is the longest time between two records of an instance. The console takes an instance for dead after three.
 	announcePeriod = 10 * time.Second
-	// laggingPeriod takes its place while a read model lags or a timer is overdue, so that the console soon shows the end of that.
+	// laggingPeriod takes its place while the service has work or a timer is overdue, so that the console keeps up.
 	laggingPeriod = 2 * time.Second
 	forgetAfter   = time.Hour // of an instance's silence
 	// maxSkippedTimers bounds the search for an own timer among those of other instances.
@@ -33,13 +34,21 @@ type announcer struct {
 	shared *sharedLog
 	owner  *ownership
 	member *groupMember
+	lists  *listingWriter
 	folded *progress.Position
 	ready  func() error
 	lag    func(context.Context) (int64, error)
+	lagAge func() time.Duration
 
 	// The goroutine of run owns all below, and signOff does after its end.
 	self    checkpoints.Instance // as it was written last
 	written time.Time
+	// searched is when self got its earliest timer and its parked events.
+	searched time.Time
+	// position is where the instance stood at the last measurement of a lag, and stalled is since when it has had
+	// a lag there. stalled is zero without a lag.
+	position string
+	stalled  time.Time
 	// ownParked is the last count of countParkedEvents, for a term and a number of changes of the lot.
 	ownParked, countedChanges int64
 	countedTerm               *term
@@ -56,6 +65,7 @@ func (s *Service) describeInstance(e *env) checkpoints.Instance {
 	topics := d.Folds
 	if d.Topic != "" {
 		self.Group, self.KeepsInputTime, topics = d.group(), true, d.Inputs
+		self.Source = event.Source(d.StoredName())
 	}
 	if d.external != nil {
 		self.ID, self.Store = s.id, "postgres"
@@ -77,6 +87,12 @@ func (s *Service) describeInstance(e *env) checkpoints.Instance {
 func (a *announcer) start(identity string) {
 	if a.shared.producer != nil {
 		a.self.ID, a.self.Release = cmp.Or(a.self.ID, identity), a.release.Release.ID()
+		id := a.self.ID
+		before := a.shared.Instance(id)
+		a.self.KeptSince = cmp.Or(before.KeptSince, before.StartedAt, a.self.StartedAt)
+		a.spawn(func(ctx context.Context) error {
+			return every(ctx, publishPeriod, func() error { a.lists.list(ctx, id); return nil })
+		})
 		a.spawn(func(ctx context.Context) error {
 			return every(ctx, publishPeriod, func() error { a.announce(ctx); return nil })
 		})
@@ -98,13 +114,49 @@ func (a *announcer) announce(ctx context.Context) {
 	if failing := a.member.timers.Failing(); failing != nil {
 		next.FailingTimers = failing.Count
 	}
+	next.Lagging = a.lagAge() > maxLag
+	a.lists.condition.Store(new(next.Condition))
+	hasNews := next.Condition != a.self.Condition || !slices.Equal(next.Partitions, a.self.Partitions)
+	if listed := a.lists.listed.Load(); listed != nil {
+		hasNews = hasNews || next.Listing == nil || *next.Listing != listed.offset
+		next.Listing, next.Reached = new(listed.offset), listed.reached
+	}
+	oldest := a.member.timers.Oldest()
+	isOverdue := a.isOverdue(a.self.TimerDueAt, a.written) || oldest != nil && a.isOverdue(oldest.Due, a.now())
 	period := announcePeriod
-	if oldest := a.member.timers.Oldest(); a.self.Lag != 0 || a.isOverdue(a.self.TimerDueAt, a.written) || oldest != nil && a.isOverdue(oldest.Due, a.now()) {
+	folded, _ := a.folded.Current()
+	hasMoved := !a.self.Reached.Includes(next.Reached) || a.definition.Topic == "" && !a.self.Offsets.Includes(folded)
+	if isOverdue || hasMoved || a.self.Lag != 0 {
 		period = laggingPeriod
 	}
-	if next.Condition != a.self.Condition || !slices.Equal(next.Partitions, a.self.Partitions) || a.now().Sub(a.written).Abs() >= period {
-		a.write(ctx, next, a.shared.ForgetInstances(time.Now().Add(-forgetAfter))...)
+	if !hasNews && a.now().Sub(a.written).Abs() < period {
+		return
 	}
+	if hasNews || isOverdue || a.now().Sub(a.searched).Abs() >= announcePeriod { // These scans are slow under load.
+		next.TimerDueAt, next.Parked, a.searched = a.earliestTimer(), a.firstParkedEvents(), a.now()
+	}
+	a.measureLag(ctx, &next)
+	a.write(ctx, next, a.shared.ForgetInstances(time.Now().Add(-forgetAfter))...)
+}
+
+// measureLag adds the lag and its age. An instance that cannot read its next input has none in progress, so the age
+// also counts the time for which the instance has not moved.
+func (a *announcer) measureLag(ctx context.Context, next *checkpoints.Instance) {
+	var err error
+	if next.Lag, err = a.lag(ctx); err != nil {
+		next.Lag = -1
+	}
+	folded, _ := a.folded.Current()
+	position := folded.String() + " " + a.owner.term.Load().processed().String()
+	if next.Lag == 0 || position != a.position {
+		a.position, a.stalled = position, time.Time{}
+	}
+	age := a.lagAge()
+	if next.Lag != 0 {
+		a.stalled = cmp.Or(a.stalled, a.now())
+		age = max(age, a.now().Sub(a.stalled))
+	}
+	next.LagMs = new(age.Milliseconds())
 }
 
 func (a *announcer) isOverdue(due, at time.Time) bool { return !due.IsZero() && at.Sub(due) > maxLag }
@@ -118,20 +170,14 @@ func (a *announcer) signOff(ctx context.Context) {
 	defer cancel()
 	last := a.self
 	last.State, last.Lag = checkpoints.Stopped, 0
+	last.TimerDueAt, last.Parked = a.earliestTimer(), a.firstParkedEvents()
 	a.write(ctx, last)
 }
 
 // write completes a record with its positions, and writes it. After a failure, the next call of announce tries again.
 func (a *announcer) write(ctx context.Context, next checkpoints.Instance, others ...checkpoints.Entry) {
-	next.TimerDueAt, next.Parked = a.earliestTimer(), a.firstParkedEvents()
 	if a.definition.Topic == "" {
 		next.Offsets, _ = a.folded.Current()
-	}
-	if a.definition.Topic == "" && next.State != checkpoints.Stopped {
-		var err error
-		if next.Lag, err = a.lag(ctx); err != nil {
-			next.Lag = -1
-		}
 	}
 	if a.shared.publish(ctx, append(others, checkpoints.Entry{Instance: &next})) == nil {
 		a.self, a.written = next, a.now()

@@ -37,6 +37,8 @@ type Core struct {
 	otherBuild bool  // another build has folded rows, and no StateVersion vouches for them
 	unmarked   bool  // version 0.6 may have folded the state; see outboxMark
 
+	rejections atomic.Int64 // counts the inputs that SaveCheckpoint has stored as rejected
+
 	timers []timers.Name // the declared ones
 	// hasEnded reports whether no stream takes a backfill any more. It is nil without a session.
 	hasEnded func(backfill string) bool
@@ -320,5 +322,6 @@ func (c *Core) SaveCheckpoint(inputs client.Offsets, rejected []state.RejectedIn
 	if err := tx.Commit(); err != nil {
 		return fmt.Errorf("%s: record inputs: %w", c.definition.Name, err)
 	}
+	c.rejections.Add(int64(len(rejected)))
 	return nil
 }

@@ -259,7 +259,7 @@ func TestInstancesRecordTheirStatus(t *testing.T) {
 		recorded := checkpoints.NewLog()
 		_, err = recorded.Load(t.Context(), f.log, topic)
 		succeed(t, err)
-		if left := recorded.ForgetInstances(time.Now()); len(left) != 1 || left[0].Forget == first.ID {
+		if left := recorded.ForgetInstances(time.Now()); len(left) != 2 || strings.HasSuffix(left[0].Forget, first.ID) {
 			t.Errorf("the topic has the instances %+v", left)
 		}
 		time.Sleep(30 * time.Second)

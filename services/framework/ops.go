@@ -162,11 +162,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	t := current.owner.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
-	folded, _ := current.folded.Current()
-	status.LagSeconds = max(status.PendingSeconds, current.topics.monitor.lag(s.config.Now(), current.excuse(folded)).Seconds())
-	if oldest := t.inputs.Oldest(); !oldest.IsZero() {
-		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
-	}
+	status.LagSeconds = max(status.PendingSeconds, current.lagAge().Seconds())
 	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
 	status.KeptAcrossBuilds = current.keptAcrossBuilds()
 	current.division.addTo(&status)

@@ -114,7 +114,14 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, mirror: mirror, declared: s.config.Topics,
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
-	current.announcer = &announcer{env: e, shared: shared, owner: owner, member: member, folded: folder.folded, ready: s.Ready, lag: current.lag, self: s.describeInstance(e)}
+	lists := &listingWriter{env: e, shared: shared, owner: owner, store: rows, names: oncallService{s}.Names, ready: &current.ready}
+	lists.items = listedItems{
+		client: e.client, topic: s.definition.Topic, partitions: &current.partitions, known: map[subject]knownItem{},
+	}
+	current.announcer = &announcer{
+		env: e, shared: shared, owner: owner, member: member, lists: lists, folded: folder.folded,
+		ready: s.Ready, lag: current.lag, lagAge: current.lagAge, self: s.describeInstance(e),
+	}
 	return current
 }
 
@@ -168,6 +175,16 @@ func (s *session) maintain(ctx context.Context) error {
 func (s *session) checkLag() error {
 	folded, _ := s.folded.Current()
 	return s.topics.monitor.check(s.now(), s.excuse(folded))
+}
+
+// lagAge returns how long the oldest input in progress has waited, or how long the state has lagged behind the log.
+func (s *session) lagAge() time.Duration {
+	folded, _ := s.folded.Current()
+	age := s.topics.monitor.lag(s.now(), s.excuse(folded))
+	if oldest := s.owner.term.Load().inputs.Oldest(); !oldest.IsZero() {
+		age = max(age, s.now().Sub(oldest))
+	}
+	return age
 }
 
 // reached returns offsets after all events that this instance has decided on or appended, for a consistency token. It

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -58,6 +59,24 @@ func (t *Tx) EraseRejected(below RecordPosition, key string) {
 			t.PutRejected(input)
 		}
 	}
+}
+
+// NewestRejected returns at most limit rejected inputs, the newest first, and their total number.
+func (t *Tx) NewestRejected(limit int) (newest []RejectedInput, count int) {
+	for _, value := range t.scan([]byte{spaceRejected}, []byte{spaceRejected + 1}) {
+		count++
+		var input RejectedInput
+		if err := json.Unmarshal(value, &input); err != nil {
+			t.fail(fmt.Errorf("read rejected input: %w", err))
+			return nil, count
+		}
+		place, _ := slices.BinarySearchFunc(newest, input.At, func(r RejectedInput, at time.Time) int {
+			return at.Compare(r.At)
+		})
+		newest = slices.Insert(newest, place, input)
+		newest = newest[:min(len(newest), limit)]
+	}
+	return newest, count
 }
 
 // Rejected returns at most limit rejected inputs, in log order, and their total number.

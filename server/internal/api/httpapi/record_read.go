@@ -92,6 +92,10 @@ func (h *recordReadHandler) read(r *httpserver.Request) error {
 		if err != nil {
 			return scanResult{}, err
 		}
+		unsealed, err := read.unseal(ctx, &page)
+		if err != nil {
+			return scanResult{}, err
+		}
 		next := h.cursor(read, page.Next)
 		r.SetHeader(cursorHeader, next)
 		if page.Remaining > 0 {
@@ -102,7 +106,7 @@ func (h *recordReadHandler) read(r *httpserver.Request) error {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
 			result.body, err = h.recordLines(r.Variable("topic"), page.Records)
 		} else {
-			result.body = appendRecordsPage(nil, &page, h.cursor(read, read.From), next, revision, read.search)
+			result.body = appendRecordsPage(nil, &page, h.cursor(read, read.From), next, revision, unsealed, read.search)
 		}
 		return result, err
 	})
@@ -116,7 +120,7 @@ func isLines(media string) bool {
 }
 
 func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, error) {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "zone", "after", "direction", "key", "header", "text", "field", "stream", "limit", "clip", "wait")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "zone", "after", "direction", "key", "header", "text", "field", "stream", "limit", "clip", "wait", "unseal")
 	if err != nil {
 		return nil, err
 	}
@@ -155,6 +159,8 @@ func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, 
 		return nil, errors.New("offset, time and after exclude each other")
 	case hasOffset && partition < 0 && topic.Partitions() > 1:
 		return nil, fmt.Errorf("an offset needs a partition: add partition=0 to %d", topic.Partitions()-1)
+	case query["unseal"] != "" && prefersToPage(r.Header("Accept"), isLines):
+		return nil, errors.New("JSON Lines have no place for the result of unseal; accept application/json")
 	case read.Backward && read.wait > 0:
 		return nil, errors.New("only a forward read can wait")
 	}
@@ -287,7 +293,7 @@ func (read *recordsRead) queryAfter(cursor string) string {
 	return values.Encode()
 }
 
-func appendRecordsPage(b []byte, page *browse.Page, start, next, revision string, search browse.Search) []byte {
+func appendRecordsPage(b []byte, page *browse.Page, start, next, revision, unsealed string, search browse.Search) []byte {
 	b = append(b, `{"records":[`...)
 	for i := range page.Records {
 		if i > 0 {
@@ -297,6 +303,9 @@ func appendRecordsPage(b []byte, page *browse.Page, start, next, revision string
 	}
 	b = appendMember(appendMember(append(b, ']'), "start", start), "next", next)
 	b = appendMember(b, "revision", revision)
+	if unsealed != "" {
+		b = appendMember(b, "unsealed", unsealed)
+	}
 	if page.Undecoded > 0 {
 		b = fmt.Appendf(appendMember(b, "undecoded", search.Decoding.Undecoded), `,"undecodedRecords":%d`, page.Undecoded)
 	}

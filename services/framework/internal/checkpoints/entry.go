@@ -23,6 +23,7 @@ type Entry struct {
 	Length     *TopicLength        `json:"length,omitempty"`
 	Loss       *Loss               `json:"loss,omitempty"`
 	Instance   *Instance           `json:"instance,omitempty"`
+	Listing    *Listing            `json:"listing,omitempty"`
 	Backfill   *Backfill           `json:"backfill,omitempty"`
 	// Settled has all truncations that an operator has confirmed so far.
 	Settled []Truncation `json:"settled,omitempty"`
@@ -33,7 +34,7 @@ type Entry struct {
 	// Reached belongs to Checkpoint or Added, and serves only to show the lag. It has the offsets below which no input
 	// waits unless it is parked, and is nil if those are the checkpoint's. Releases before 0.8 leave it out.
 	Reached client.Offsets `json:"reached,omitempty"`
-	// Forget is the id of an Instance to delete. Such an entry is a tombstone, which all releases skip.
+	// Forget is the key of an Instance or a Listing to delete. Such an entry is a tombstone, which all releases skip.
 	Forget string `json:"-"`
 }
 
@@ -94,7 +95,7 @@ type TopicLength struct {
 // Record encodes an entry for a topic.
 func (e Entry) Record(topic string) (*client.Record, error) {
 	if e.Forget != "" {
-		return &client.Record{Topic: topic, Key: []byte(instancePrefix + e.Forget)}, nil
+		return &client.Record{Topic: topic, Key: []byte(e.Forget)}, nil
 	}
 	value, err := json.Marshal(e)
 	record := &client.Record{Topic: topic, Key: e.key(), Value: value}
@@ -116,6 +117,8 @@ func (e Entry) key() []byte {
 		return []byte("release/" + e.Release.ID())
 	case e.Instance != nil:
 		return []byte(instancePrefix + e.Instance.ID)
+	case e.Listing != nil:
+		return []byte(listingPrefix + e.Listing.Instance)
 	case e.Backfill != nil && e.Backfill.Ended:
 		return []byte("backfill/end/" + e.Backfill.Name)
 	case e.Backfill != nil:

@@ -32,10 +32,13 @@ type Instance struct {
 	Build     string    `json:"build"`
 	Release   string    `json:"release"` // the ID of its description
 	StartedAt time.Time `json:"startedAt,omitzero"`
+	// KeptSince is the first known start with the same directory, which has the inputs rejected since then.
+	KeptSince time.Time `json:"keptSince,omitzero"`
 	// Topic and Group are "" for a read model.
 	Topic   string `json:"topic,omitempty"`
 	Group   string `json:"group,omitempty"`
-	Store   string `json:"store,omitempty"` // "postgres", or "" for a directory
+	Source  string `json:"source,omitempty"` // of an entity's own records; version 0.8 leaves it out
+	Store   string `json:"store,omitempty"`  // "postgres", or "" for a directory
 	Divided bool   `json:"divided,omitempty"`
 	// KeepsInputTime says that the instance knows the member inputTime of a timer's move, which version 0.8 ignores.
 	KeepsInputTime bool `json:"keepsInputTime,omitempty"`
@@ -49,14 +52,23 @@ type Instance struct {
 	Parked []state.RecordPosition `json:"parked,omitempty"`
 	// TimerDueAt is the due time of the earliest timer in its partitions that has not ended.
 	TimerDueAt time.Time `json:"timerDueAt,omitzero"`
-	// Lag and Offsets are those of a read model, since an entity's group has its lag. Lag is -1 if it is unknown.
-	Lag     int64          `json:"lag,omitempty"`
+	// Lag counts the events that wait, or is -1 if that is unknown. LagMs is how long the oldest has waited.
+	// Version 0.8 leaves out LagMs, and for an entity also Lag.
+	Lag   int64  `json:"lag,omitempty"`
+	LagMs *int64 `json:"lagMs,omitempty"`
+	// Offsets are those of a read model. They give its lag while no instance runs, as an entity's group does.
 	Offsets client.Offsets `json:"offsets,omitempty"`
+	// Listing is the offset of the instance's Listing. That accounts for each input below Reached that the instance
+	// has rejected. Version 0.8 leaves out both.
+	Listing *int64         `json:"listing,omitempty"`
+	Reached client.Offsets `json:"reached,omitempty"`
 }
 
 // A Condition is the part of an Instance that does not change while the service is healthy.
 type Condition struct {
 	State string `json:"state"`
+	// Lagging says that an event has waited for more than a few seconds.
+	Lagging bool `json:"lagging,omitempty"`
 	// ParkedEvents covers only the instance's partitions if the entity is divided, and otherwise the whole service.
 	ParkedEvents  int64 `json:"parkedEvents,omitempty"`
 	ParkedInputs  int64 `json:"parkedInputs,omitempty"`
@@ -137,7 +149,7 @@ func (l *Log) ForgetInstances(since time.Time) (entries []Entry) {
 	defer l.mu.Unlock()
 	for id, last := range l.instances {
 		if last.time.Before(since) {
-			entries = append(entries, Entry{Forget: id})
+			entries = append(entries, Entry{Forget: instancePrefix + id}, Entry{Forget: listingPrefix + id})
 			delete(l.instances, id)
 		}
 	}
