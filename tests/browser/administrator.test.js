@@ -226,8 +226,8 @@ test('a group shows its lag, and is reset only as previewed and without members'
   await tab.waitFor(tab.page.getByRole('region', { name: 'Members' }).getByText('worker-1'));
   await tab.press('Reset offsets');
   await tab.sees('The group has members.', /The group will read/);
-  await tab.confirm('workers', 'Reset offsets');
-  await tab.sees(/stop its consumers first\./);
+  await tab.fill({ 'Type workers to confirm': 'workers' });
+  assert.ok(await tab.button('Reset offsets').isDisabled());
   await tab.press('Cancel');
   await consumer.disconnect();
 

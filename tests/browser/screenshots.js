@@ -76,6 +76,20 @@ async function fill() {
   await (await producer.transaction()).send({ topic: 'transfers', messages: [0, 0, 1].map((partition) => ({ partition, value: '{}' })) });
 }
 
+/** Gives the shop's services a failing mail, a timer, and parked and rejected inputs. */
+async function disturb(/** @type {string} */ sku) {
+  const body = (/** @type {string} */ orderId) => JSON.stringify({ orderId, customerId: 'bounce-bob', lines: [{ sku, quantity: 1 }] });
+  const insured = [{ specversion: '1.0', id: 'e1', type: 'payment.insured', source: '/services/payment', data: {} }];
+  await cluster.api('POST', '/topics/payment-events/streams/order-1045', insured);
+  for (const id of ['order-1043', 'order-1044', 'order-1045']) {
+    await fetch(`${shop}/v1/orders`, { method: 'POST', body: body(id), headers: { 'Content-Type': 'application/json' } });
+  }
+  await cluster.api('POST', '/topics/order-events/records', [
+    { key: 'order-1046', value: { orderId: 'order-1046', total: -5 } },
+    { key: 'order-1047', value: { orderId: 'order-1047', total: 12, status: 'PAID' } },
+  ]);
+}
+
 const [open, secure] = [`${cluster.url()}/console`, `${secured.url()}/console`];
 /** @type {Shot[]} */
 const shots = [
@@ -98,6 +112,9 @@ const shots = [
   { name: 'streams', url: `${open}/streams?topic=order-events` },
   { name: 'stream', url: `${open}/stream?topic=order-events&key=order-1042`, published: ['dark'], prepare: (tab) => tab.expand('order.placed') },
   { name: 'story', url: `${open}/story?id=order-1042`, published: ['light'], height: 960 },
+  { name: 'services', url: `${open}/services`, seconds: 3 },
+  { name: 'service', url: `${open}/service?name=order`, height: 1400, seconds: 3 },
+  { name: 'calls', url: `${open}/service?name=notification`, height: 1100, seconds: 3 },
   { name: 'transactions', url: `${open}/transactions`, published: ['light'], height: 440 },
   { name: 'schemas', url: `${secure}/schemas` },
   { name: 'subject', url: `${secure}/subject?name=orders-value` },
@@ -130,6 +147,7 @@ try {
   const { stock: [{ sku }] } = await (await fetch(`${shop}/v1/stock`)).json();
   await fill();
   for (const id of ['order-1041', 'order-1042']) await order(id, sku, { Prefer: 'wait=10' });
+  if (everything) await disturb(sku);
   const working = work(sku, finished.signal);
   for (const shot of shots) {
     console.log(shot.name);

@@ -53,12 +53,20 @@ type (
 		Lags    []int64  `json:"lags,omitempty"`
 		Offsets []int64  `json:"offsets,omitempty"`
 		Ages    []int64  `json:"oldestAgesMs,omitempty"`
+		lagGaps
 	}
 	groupDetails struct {
 		groupHead
 		Members    []memberBody         `json:"members"`
 		Partitions []groupPartitionBody `json:"partitions"`
 		Operations []string             `json:"operations"`
+		lagGaps
+	}
+	// lagGaps says what a group's lag leaves out. Only without any of them does a lag of 0 mean that it has read all.
+	lagGaps struct {
+		TopicsHidden bool  `json:"topicsHidden,omitempty"`
+		Missed       int64 `json:"missed,omitempty"`
+		Uncommitted  int   `json:"uncommitted,omitempty"`
 	}
 	memberBody struct {
 		ID         string `json:"id"`
@@ -89,9 +97,22 @@ func spanOf(s admin.Span) spanBody {
 	return spanBody{s.Topic, s.Partition, int64(s.First), int64(s.Next)}
 }
 
-// describablePartitions leaves out the topics that the client may not describe.
-func (h *groupHandler) describablePartitions(r *httpserver.Request, g *admin.Group) []admin.GroupPartition {
-	return slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool { return !h.guard.allows(r, access.Describe, topicNamed(p.Topic)) })
+// hideTopics removes the topics that the client may not describe from a group, and returns what the lag of the
+// others leaves out.
+func (h *groupHandler) hideTopics(r *httpserver.Request, g *admin.Group) lagGaps {
+	all := len(g.Partitions)
+	g.Partitions = slices.DeleteFunc(g.Partitions, func(p admin.GroupPartition) bool {
+		return !h.guard.allows(r, access.Describe, topicNamed(p.Topic))
+	})
+	gaps := lagGaps{TopicsHidden: len(g.Partitions) < all}
+	for _, p := range g.Partitions {
+		if p.Offset >= 0 {
+			gaps.Missed += max(0, int64(p.First-p.Offset))
+		} else if p.Next > 0 {
+			gaps.Uncommitted++
+		}
+	}
+	return gaps
 }
 
 // oldestAge returns how many milliseconds the oldest record that a group has not committed is old at least. It
@@ -138,7 +159,8 @@ func (h *groupHandler) list(r *httpserver.Request) error {
 		summary := groupSummary{groupHead: headOf(g)}
 		if h.guard.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}) {
 			summary.Members, summary.Lag = new(len(g.Members)), new(int64)
-			for _, p := range h.describablePartitions(r, g) {
+			summary.lagGaps = h.hideTopics(r, g)
+			for _, p := range g.Partitions {
 				summary.Topics = append(summary.Topics, p.Topic)
 				*summary.Lag += p.Lag()
 				summary.Lags = append(summary.Lags, p.Lag())
@@ -166,7 +188,8 @@ func (h *groupHandler) describe(r *httpserver.Request) error {
 	for _, m := range g.Members {
 		body.Members = append(body.Members, memberBody(m))
 	}
-	for _, p := range h.describablePartitions(r, &g) {
+	body.lagGaps = h.hideTopics(r, &g)
+	for _, p := range g.Partitions {
 		body.Partitions = append(body.Partitions, groupPartitionBody{spanOf(p.Span), int64(p.Offset), p.Lag(), h.oldestAge(r.Context, &p), p.Member})
 	}
 	return respondValue(r, body)

@@ -34,6 +34,7 @@ type (
 		queueCounts
 		DeadLetterTopic string `json:"deadLetterTopic,omitempty"`
 		DeadLetters     int64  `json:"deadLetters"`
+		TopicsHidden    bool   `json:"topicsHidden,omitempty"`
 	}
 	queueDetails struct {
 		queueSummary
@@ -63,8 +64,10 @@ func countsOf(s *queue.Status, nowMillis int64) queueCounts {
 // summarize adds up a queue, after removing the topics that the client may not describe.
 func (h *queueHandler) summarize(r *httpserver.Request, d *queue.Description) queueSummary {
 	describes := func(topic string) bool { return h.guard.allows(r, access.Describe, topicNamed(topic)) }
+	all := len(d.Partitions)
 	d.Partitions = slices.DeleteFunc(d.Partitions, func(p *queue.PartitionStatus) bool { return !describes(p.Partition.Topic().Name) })
 	summary, total := queueSummary{Name: d.Name, Topics: []string{}}, queue.Status{}
+	summary.TopicsHidden = len(d.Partitions) < all
 	for _, p := range d.Partitions {
 		total.Add(&p.Status)
 		if p.Partition.Number() == 0 {

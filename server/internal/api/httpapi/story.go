@@ -65,8 +65,13 @@ func (h *storyHandler) read(r *httpserver.Request) error {
 			}
 			return topic, err
 		}}
+		topicsHidden := false
 		for topic := range h.broker.View().Topics() {
-			if !meta.IsInternal(topic.Name) && h.guard.allows(r, access.Read, topicNamed(topic.Name)) {
+			switch {
+			case meta.IsInternal(topic.Name):
+			case !h.guard.allows(r, access.Read, topicNamed(topic.Name)):
+				topicsHidden = true
+			default:
 				story.Topics = append(story.Topics, browse.StoryTopic{
 					Name: topic.Name, ID: base64.RawURLEncoding.EncodeToString(topic.ID[:]),
 					Partitions: len(topic.Partitions), EventStore: topic.Options.EventStore,
@@ -83,12 +88,12 @@ func (h *storyHandler) read(r *httpserver.Request) error {
 		if err != nil {
 			return scanResult{}, err
 		}
-		body, err := h.encode(&page, len(story.Topics), revisions)
+		body, err := h.encode(&page, len(story.Topics), topicsHidden, revisions)
 		return scanResult{body: body, scanned: page.ScannedBytes}, err
 	})
 }
 
-func (h *storyHandler) encode(page *browse.StoryPage, topics int, revisions map[string]string) ([]byte, error) {
+func (h *storyHandler) encode(page *browse.StoryPage, topics int, topicsHidden bool, revisions map[string]string) ([]byte, error) {
 	b := []byte(`{"records":[`)
 	for i := range page.Records {
 		if i > 0 {
@@ -99,6 +104,9 @@ func (h *storyHandler) encode(page *browse.StoryPage, topics int, revisions map[
 		b = append(appendMember(appendMember(b[:len(b)-1], "topic", topic), "revision", revisions[topic]), '}')
 	}
 	b = fmt.Appendf(b, `],"scanned":%d,"topics":%d,"topicsLeft":%d,"partial":%t`, page.Scanned, topics, page.TopicsLeft, page.Next.Partial)
+	if topicsHidden {
+		b = append(b, `,"topicsHidden":true`...)
+	}
 	if page.Next.Tail != nil {
 		b = fmt.Appendf(b, `,"follow":{"hasStreams":%t,"searched":%t,"topicsBehind":%d,"topicsUnfollowed":%d}`,
 			page.Next.HasStreams(), page.Next.Done(), page.TopicsBehind, page.TopicsUnfollowed)

@@ -34,7 +34,8 @@ type (
 	}
 )
 
-// list returns the open transactions that the client may describe, oldest first.
+// list returns the open transactions that the client may describe, oldest first. Of the others, it returns only where
+// they hold back a topic that the client may describe, which Kafka's ListOffsets tells such a client too.
 func (h *transactionHandler) list(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
@@ -43,11 +44,8 @@ func (h *transactionHandler) list(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
-	bodies, now := []transactionBody{}, h.broker.Now()
+	bodies, others, now := []transactionBody{}, []transactionPartitionBody{}, h.broker.Now()
 	for _, t := range all {
-		if !h.guard.allows(r, access.Describe, access.Resource{Type: access.TransactionalID, Name: t.ID}) {
-			continue
-		}
 		body := transactionBody{
 			ID: t.ID, State: t.State, ProducerID: t.Producer, StartedAt: t.Started.UTC().Format(timeLayout),
 			AgeMs: max(0, now.Sub(t.Started).Milliseconds()), TimeoutMs: t.Timeout.Milliseconds(), Partitions: []transactionPartitionBody{},
@@ -57,7 +55,15 @@ func (h *transactionHandler) list(r *httpserver.Request) error {
 				body.Partitions = append(body.Partitions, transactionPartitionBody{spanOf(p.Span), int64(p.Open)})
 			}
 		}
-		bodies = append(bodies, body)
+		if h.guard.allows(r, access.Describe, access.Resource{Type: access.TransactionalID, Name: t.ID}) {
+			bodies = append(bodies, body)
+			continue
+		}
+		for _, p := range body.Partitions {
+			if p.OpenOffset >= 0 {
+				others = append(others, p)
+			}
+		}
 	}
-	return respondValue(r, map[string]any{"transactions": bodies})
+	return respondValue(r, map[string]any{"transactions": bodies, "heldByOthers": others})
 }

@@ -8,15 +8,18 @@ import { arrayOf, numberOf, objectOf, parseObject, textOf } from './untrusted.js
 
 /** @typedef {ReturnType<typeof instanceOf>} Instance */
 /** @typedef {ReturnType<typeof checkpointOf>} Checkpoint */
+/** @typedef {ReturnType<typeof itemOf>} Item */
 
 // An instance writes its status every 10 seconds, so it is gone after this silence.
 export const maxSilence = 30_000;
 const statusHeader = 'stela-instance';
 const limit = 500;
+// A longer text is no cause that an instance has sealed, and might not fit into a URL.
+const maxSealed = 1000;
 
 export class CheckpointTopic {
   #signal;
-  #withCheckpoints;
+  #needsCheckpoints;
   /** @type {Map<string, { record: StoredRecord, entry: Record<string, unknown> }>} The newest record of each key. */
   #entries = new Map();
   /** @type {RecordsPage | undefined} */
@@ -25,12 +28,13 @@ export class CheckpointTopic {
   /**
    * @param {string} name
    * @param {AbortSignal} signal
-   * @param {boolean} withCheckpoints reads the earlier checkpoints too. Each lists the parked inputs, so they can have megabytes.
+   * @param {(service: string) => boolean} needsCheckpoints says whether to read the earlier checkpoints too. Each lists
+   *   the parked inputs, so they can have megabytes.
    */
-  constructor(name, signal, withCheckpoints) {
+  constructor(name, signal, needsCheckpoints) {
     this.name = name;
     this.#signal = signal;
-    this.#withCheckpoints = withCheckpoints;
+    this.#needsCheckpoints = needsCheckpoints;
   }
 
   async update() {
@@ -38,6 +42,8 @@ export class CheckpointTopic {
     this.#last = undefined; // After an error, the cursor may be of no use.
     const page = before && await this.#read({ after: before.next, limit });
     this.#last = page?.remaining === 0 && page.revision === before?.revision ? page : await this.#load();
+    const lacking = this.instances.filter((i) => !i.listing && Number.isSafeInteger(i.listingOffset) && i.listingOffset >= 0);
+    await Promise.all(lacking.map((i) => this.#read({ offset: i.listingOffset, limit: 1 })));
   }
 
   /** Reads only the newest records of each kind, because a busy service writes several a second. */
@@ -47,7 +53,8 @@ export class CheckpointTopic {
     const { records: [newest] } = await this.#read({ direction: 'backward', header: statusHeader, limit: 1 });
     if (newest?.time) await this.#read({ time: new Date(Date.parse(newest.time) - maxSilence).toISOString(), header: statusHeader, limit });
     else await this.#read({ direction: 'backward', field: 'release', limit: 1 });
-    if (this.#withCheckpoints) await this.#read({ direction: 'backward', text: 'checkpoint/', limit });
+    const service = (this.instances[0] ?? this.declaration)?.service ?? '';
+    if (this.#needsCheckpoints(service)) await this.#read({ direction: 'backward', text: 'checkpoint/', limit });
     return end;
   }
 
@@ -73,7 +80,11 @@ export class CheckpointTopic {
 
   /** The last status of each instance, the newest first. */
   get instances() {
-    return this.#all('instance').map(({ at, value }) => instanceOf(at, value));
+    return this.#all('instance').map(({ at, value }) => {
+      const found = this.#entries.get(`listing/${textOf(value.id)}`);
+      const isCurrent = typeof value.listing === 'number' && found?.entry.listing && found.record.offset >= value.listing;
+      return instanceOf(at, value, isCurrent ? listingOf(objectOf(found.entry.listing)) : undefined);
+    });
   }
 
   get checkpoints() {
@@ -93,18 +104,58 @@ export class CheckpointTopic {
 /**
  * @param {number} at
  * @param {Record<string, unknown>} status
+ * @param {ReturnType<typeof listingOf> | undefined} listing is undefined for an instance of version 0.8
  */
-function instanceOf(at, status) {
+function instanceOf(at, status, listing) {
   return {
     at, id: textOf(status.id), service: textOf(status.service), host: textOf(status.host), address: textOf(status.address),
     build: textOf(status.build).slice(0, 8), startedAt: textOf(status.startedAt), state: textOf(status.state),
     topic: textOf(status.topic), group: textOf(status.group), divided: status.divided === true,
     reads: listsOf(status.reads, textOf), partitions: arrayOf(status.partitions).map(numberOf),
     lag: numberOf(status.lag), offsets: listsOf(status.offsets, numberOf),
+    lagMs: typeof status.lagMs === 'number' ? status.lagMs : undefined, lagging: status.lagging === true,
+    listing, listingOffset: typeof status.listing === 'number' ? status.listing : -1,
+    source: textOf(status.source), keptSince: timeOf(status.keptSince), reached: listsOf(status.reached, numberOf),
     parked: positionsOf(status.parked), parkedEvents: numberOf(status.parkedEvents), parkedInputs: numberOf(status.parkedInputs),
     pendingCalls: numberOf(status.pendingCalls), failingCalls: numberOf(status.failingCalls),
     failingTimers: numberOf(status.failingTimers), timerDue: Date.parse(textOf(status.timerDueAt)) || Infinity,
   };
+}
+
+/** @param {Record<string, unknown>} listing */
+function listingOf(listing) {
+  const itemsOf = (/** @type {unknown} */ list) => arrayOf(list).map(objectOf).map(itemOf);
+  return {
+    calls: itemsOf(listing.calls), timers: itemsOf(listing.timers), moreTimers: listing.moreTimers === true,
+    parked: itemsOf(listing.parked), rejected: itemsOf(listing.rejected),
+    rejectedCount: numberOf(listing.rejectedCount), rejectedUntil: timeOf(listing.rejectedUntil),
+  };
+}
+
+/**
+ * An item is a call, a timer or an input. Its position is that of the input, or of the first event of its stream.
+ * @param {Record<string, unknown>} item
+ */
+function itemOf(item) {
+  return {
+    topic: textOf(item.topic), partition: numberOf(item.partition), offset: numberOf(item.offset),
+    ofStream: item.ofStream === true, name: textOf(item.name), key: textOf(item.key), state: textOf(item.state),
+    attempts: numberOf(item.attempts), at: timeOf(item.at),
+    sealed: textOf(item.cause).slice(0, maxSealed), withheld: item.withheld === true, isUnlisted: false,
+  };
+}
+
+/**
+ * Returns an item of which only the position is known.
+ * @param {{ topic: string, partition: number, offset: number }} position
+ */
+export function unlisted(position) {
+  return { ...itemOf(position), isUnlisted: true };
+}
+
+/** @param {unknown} value */
+function timeOf(value) {
+  return Date.parse(textOf(value)) || 0;
 }
 
 /**
@@ -133,5 +184,5 @@ export function positionOf({ topic, partition, offset }) {
 
 /** @param {unknown} value */
 function positionsOf(value) {
-  return arrayOf(value).map(objectOf).map((p) => positionOf({ topic: textOf(p.topic), partition: numberOf(p.partition), offset: numberOf(p.offset) }));
+  return arrayOf(value).map(objectOf).map((p) => ({ topic: textOf(p.topic), partition: numberOf(p.partition), offset: numberOf(p.offset) }));
 }

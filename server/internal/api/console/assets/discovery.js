@@ -2,6 +2,7 @@
 
 import { get, path, urlOf } from './api.js';
 import { CheckpointTopic, maxSilence } from './checkpoints.js';
+import { visible } from './dom.js';
 import { Problem, request } from './request.js';
 
 /** @import { Checkpoint, Instance } from './checkpoints.js' */
@@ -11,6 +12,7 @@ import { Problem, request } from './request.js';
  * @typedef {object} Service
  * @property {string} name
  * @property {string} topic is '' for a read model
+ * @property {string} source of the records that an entity writes
  * @property {Map<string, string[]>} reads has the event types of each input topic; an empty list stands for all
  * @property {Instance[]} live
  * @property {number} unnamed counts the members of its group that write no status
@@ -32,7 +34,7 @@ const permissionLifetime = 15_000;
 
 export class Discovery {
   #signal;
-  #withCheckpoints;
+  #needsCheckpoints;
   /** @type {Map<string, CheckpointTopic>} */
   #topics = new Map();
   /** @type {Map<string, { at: number, mayRead: boolean }>} */
@@ -42,11 +44,11 @@ export class Discovery {
 
   /**
    * @param {AbortSignal} signal
-   * @param {{ withCheckpoints?: boolean }} options Without them, a service's checkpoints are incomplete.
+   * @param {(service: string) => boolean} needsCheckpoints The checkpoints of other services are incomplete.
    */
-  constructor(signal, { withCheckpoints = true } = {}) {
+  constructor(signal, needsCheckpoints) {
     this.#signal = signal;
-    this.#withCheckpoints = withCheckpoints;
+    this.#needsCheckpoints = needsCheckpoints;
   }
 
   /** @returns {Promise<Survey>} */
@@ -75,11 +77,18 @@ export class Discovery {
     if (!this.#listed.has(name)) return false;
     const known = this.#permissions.get(name);
     if (known && Date.now() - known.at < permissionLifetime) return known.mayRead;
-    /** @type {Topic | undefined} */
-    const topic = await this.optional(path`/topics/${name}`);
+    const topic = await this.topic(name);
     const mayRead = topic?.operations.includes('Read') ?? false;
     this.#permissions.set(name, { at: Date.now(), mayRead });
     return mayRead;
+  }
+
+  /**
+   * @param {string} name
+   * @returns {Promise<Topic | undefined>}
+   */
+  topic(name) {
+    return this.#optional(path`/topics/${name}`);
   }
 
   /**
@@ -88,7 +97,7 @@ export class Discovery {
    * @param {string} route
    * @returns {Promise<Body | undefined>}
    */
-  async optional(route) {
+  async #optional(route) {
     try {
       return await get(route, {}, this.#signal);
     } catch (error) {
@@ -100,7 +109,7 @@ export class Discovery {
   /** @param {string} name */
   async #update(name) {
     if (!await this.mayRead(name)) return undefined;
-    const topic = this.#topics.get(name) ?? new CheckpointTopic(name, this.#signal, this.#withCheckpoints);
+    const topic = this.#topics.get(name) ?? new CheckpointTopic(name, this.#signal, this.#needsCheckpoints);
     try {
       await topic.update();
       return topic;
@@ -126,13 +135,15 @@ export class Discovery {
     let unnamed = 0;
     if (group && group.members !== live.length) { // The group notices a crash sooner than the silence shows it.
       /** @type {Group | undefined} */
-      const details = await this.optional(path`/groups/${group.name}`);
+      const details = await this.#optional(path`/groups/${group.name}`);
       const clients = details?.members.map((member) => member.clientId);
       if (clients) live = instances.filter((i) => i.state !== 'stopped' && (clients.some((c) => c.includes(i.id)) || (live.includes(i) && i.partitions.length === 0)));
       unnamed = clients?.filter((c) => !instances.some((i) => c.includes(i.id))).length ?? 0;
     }
+    const name = declared.service || topic.name.slice(0, -suffix.length);
     return {
-      name: declared.service || topic.name.slice(0, -suffix.length), topic: declared.topic, reads: declared.reads, live, unnamed, checkpoints, group,
+      name, source: instances[0]?.source || `/services/${name}`,
+      topic: declared.topic, reads: declared.reads, live, unnamed, checkpoints, group,
       isDown: live.length + unnamed === 0 && (instances.length > 0 || group !== undefined),
       latest: live.length > 0 ? live : lastToRun(instances),
     };
@@ -156,12 +167,43 @@ function lastToRun(instances) {
 
 /**
  * Returns a command of a service's program, for a shell. The log does not know the program's name.
- * @param {Service | undefined} service
+ * @param {Instance | undefined} instance
  * @param {string[]} words
  */
-export function commandOf(service, ...words) {
-  const instance = service?.live[0];
+export function commandOf(instance, ...words) {
   const address = instance?.address.replace(/^(0\.0\.0\.0|\[::\])?(?=:\d+$)/, () => instance.host); // It may listen on all interfaces.
-  const quote = (/** @type {string} */ word) => (/^[\w.:/@=+-]+$/.test(word) ? word : `'${word.replaceAll("'", String.raw`'\''`)}'`);
   return ['PROGRAM', ...words, '--service', address || 'HOST:PORT'].map(quote).join(' ');
+}
+
+/**
+ * A page shows invisible characters as escapes, which a shell reads back only between $' and '.
+ * @param {string} word
+ */
+function quote(word) {
+  if (/^[\w.:/@=+-]+$/.test(word)) return word;
+  if (visible(word) === word && !/[\n\t]/.test(word)) return `'${word.replaceAll("'", String.raw`'\''`)}'`;
+  const bytes = (/** @type {string} */ c) => [...new TextEncoder().encode(c)].map((b) => `\\x${b.toString(16).padStart(2, '0')}`);
+  return `$'${[...word].map((c) => (visible(c) === c && !/[\n\t'\\]/.test(c) ? c : bytes(c).join(''))).join('')}'`;
+}
+
+/**
+ * Returns one command for each action on a call or a timer.
+ * @param {Instance | undefined} instance
+ * @param {string} kind
+ * @param {{ stream?: string, key: string }} effect
+ */
+export function effectCommands(instance, kind, { stream = 'STREAM', key }) {
+  const actions = kind === 'timer' ? [['timers', 'move', '--to', '+1h'], ['timers', 'cancel']]
+    : [['calls', 'retry'], ['calls', 'give-up']];
+  return actions.map((words) => commandOf(instance, ...words, '--stream', stream, '--key', key, '--reason', 'TEXT'));
+}
+
+/**
+ * Returns one command for each action on a parked record.
+ * @param {Instance | undefined} instance
+ * @param {{ topic: string, partition: number, offset: number }} position
+ */
+export function parkedCommands(instance, { topic, partition, offset }) {
+  const choice = ['--topic', topic, '--partition', String(partition), '--offset', String(offset)];
+  return [commandOf(instance, 'parked', 'replay'), commandOf(instance, 'parked', 'drop', ...choice)];
 }

@@ -3,8 +3,8 @@
 import { change, get, path } from './api.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
-import { count, duration, shorten } from './format.js';
-import { stateBadge } from './groups.js';
+import { count, duration, plural, shorten } from './format.js';
+import { doubtOf, lagText, stateBadge } from './groups.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
 import { resetOffsets } from './reset.js';
@@ -20,6 +20,8 @@ import { button, notice, section } from './widgets.js';
 const idOf = (p) => `${p.topic} ${p.partition}`;
 /** @param {GroupPartition} p */
 const laneOf = (p) => ({ done: p.offset, lag: p.lag, age: p.oldestAgeMs });
+/** @param {GroupPartition} p */
+const gapsOf = (p) => (p.offset < 0 ? { uncommitted: Number(p.nextOffset > 0) } : { missed: Math.max(0, p.firstOffset - p.offset) });
 
 /** @param {Page} page */
 export function groupView(page) {
@@ -27,7 +29,7 @@ export function groupView(page) {
   const parent = link('groups', {}, 'Groups');
   page.setTitle(name, { parent });
   const trends = new Trends();
-  const totals = h('div');
+  const totals = h('div', { class: 'stack' });
   /** @type {Map<string | undefined, string>} */
   let clients = new Map();
   /** @type {Column<GroupPartition>[]} */
@@ -42,7 +44,7 @@ export function groupView(page) {
     { title: 'Lag', numeric: true, sort: (p) => p.lag, cell: (p) => count(p.lag) },
     { title: 'Oldest', numeric: true, minor: true, sort: (p) => p.oldestAgeMs, cell: (p) => (p.oldestAgeMs > 0 ? duration(p.oldestAgeMs) : '–') },
     { title: 'Trend', minor: true, cell: (p) => trends.sparkline(idOf(p)) },
-    { title: 'Catches up', cell: (p) => trends.outlook(idOf(p)) },
+    { title: 'Catches up', cell: (p) => trends.outlook(idOf(p), doubtOf(gapsOf(p), true)) },
   ];
   const partitions = listing(page, columns, { empty: emptyState('The group has no offsets in topics that you may see.') });
   /** @type {Column<Group['members'][number] & { partitions: number }>[]} */
@@ -64,16 +66,33 @@ export function groupView(page) {
       parent,
       badges: [stateBadge(group.state), group.displayOnly && link('services', {}, 'belongs to a service')],
       actions: [
-        page.mayChange(group, 'Read') && !group.displayOnly && group.partitions.length > 0 && button('Reset offsets', () => resetOffsets(group)),
+        page.mayChange(group, 'Read') && !group.displayOnly && button('Reset offsets', () => resetOffsets(group).catch(page.report)),
         page.mayChange(group, 'Delete') && button('Delete', () => deleteGroup(name), 'danger'),
       ],
     });
-    patch(totals, figures(['Lag', [count(lag), trends.sparkline('')]], ['Catches up', trends.outlook('')], ['Members', group.members.length]));
+    const hasPartitions = group.partitions.length > 0;
+    patch(totals, warningsOf(group), figures(
+      ['Lag', [lagText(lag, group, hasPartitions), hasPartitions && trends.sparkline('')]],
+      ['Catches up', trends.outlook('', doubtOf(group, hasPartitions))],
+      ['Members', group.members.length],
+    ));
     partitions.update(group.partitions);
     const owned = Map.groupBy(group.partitions, (p) => p.member);
     members.update(group.members.map((m) => ({ ...m, partitions: owned.get(m.id)?.length ?? 0 })));
     if (!totals.isConnected) page.show(totals, section('Partitions', partitions.element), section('Members', members.element));
   });
+}
+
+/** @param {Group} group */
+function warningsOf({ missed, topicsHidden, displayOnly }) {
+  return [
+    Boolean(missed) && notice(
+      'warn', `Up to ${plural(missed ?? 0, 'record')} left the log before the group had read them.`,
+      'Retention or a deletion has removed them, and the lag does not count them.',
+    ),
+    topicsHidden && notice('plain', 'The group also reads topics that you may not see.', 'Its lag there is unknown.'),
+    displayOnly && h('p', { class: 'muted' }, 'These offsets are a second or two old. The page of the service has its current lag.'),
+  ];
 }
 
 /** @param {string} name */

@@ -14,6 +14,7 @@ import { queueView } from './queue.js';
 import { queuesView } from './queues.js';
 import { Problem, sleep } from './request.js';
 import { schemasView, subjectView } from './schemas.js';
+import { serviceView } from './service.js';
 import { servicesView } from './services.js';
 import { storyView } from './story.js';
 import { streamView } from './stream.js';
@@ -33,7 +34,7 @@ const sections = [
   { title: 'Groups', shortcut: 'g', views: { groups: groupsView, group: groupView } },
   { title: 'Queues', shortcut: 'q', views: { queues: queuesView, queue: queueView } },
   { title: 'Streams', shortcut: 's', views: { streams: streamsView, stream: streamView, story: storyView } },
-  { title: 'Services', shortcut: 'v', views: { services: servicesView } },
+  { title: 'Services', shortcut: 'v', views: { services: servicesView, service: serviceView } },
   { title: 'Schemas', shortcut: 'c', views: { schemas: schemasView, subject: subjectView } },
   { title: 'Transactions', shortcut: 'x', views: { transactions: transactionsView } },
   { title: 'Access', shortcut: 'a', views: { access: accessView } },

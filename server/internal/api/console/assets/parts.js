@@ -87,6 +87,14 @@ export function emptyState(text, command, more) {
   return h('div', { class: 'card empty' }, h('p', {}, text), command && h('pre', {}, command), more);
 }
 
+/**
+ * Returns commands of which a click selects one.
+ * @param {string[]} commands
+ */
+export function commandList(commands) {
+  return commands.length > 0 && h('div', { class: 'commands' }, commands.map((command) => h('pre', {}, command)));
+}
+
 /** @param {...[label: string, value: Child]} figures */
 export function figures(...figures) {
   return h('dl', { class: 'figures' }, figures.map(([label, value]) => h('div', { class: 'card' }, h('dt', {}, label), h('dd', {}, value))));

@@ -9,7 +9,7 @@ import { count, plural, shorten } from './format.js';
 import { jobsView } from './jobs.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
-import { delayedCount, givenUpBadge, oldestAge } from './queues.js';
+import { backlogOf, delayedCount, givenUpBadge, oldestAge } from './queues.js';
 import { redrive } from './redrive.js';
 import { Trends } from './trend.js';
 import { badge, button, notice, section } from './widgets.js';
@@ -104,13 +104,23 @@ function warningsOf({ problem, dying, expired, failed, deadLetterTopic, deadLett
 function totalsOf(queue, trends) {
   const topic = queue.deadLetterTopic;
   return figures(
-    ['Backlog', count(queue.backlog)],
+    ['Backlog', backlogOf(queue)],
     ['In flight', count(queue.inFlight)],
     ['Delayed', delayedCount(queue)],
     ['Oldest', oldestAge(queue)],
-    ['Catches up', (queue.backlog === 0 && givenUpBadge(queue)) || trends.outlook('Backlog')],
+    ['Catches up', (queue.backlog === 0 && givenUpBadge(queue)) || trends.outlook('Backlog', doubtOf(queue))],
     ['Dead letters', topic ? [count(queue.deadLetters), h('span', { class: 'muted' }, link('topic', { name: topic }, 'Browse'))] : '–'],
   );
+}
+
+/**
+ * Says why a small backlog is no good news, or returns false.
+ * @param {Queue} queue
+ */
+function doubtOf({ topicsHidden, topics, expired }) {
+  if (expired > 0) return badge(`${plural(expired, 'record')} removed unread`, 'warn');
+  if (topicsHidden) return badge('unknown: hidden topics');
+  return topics.length === 0 && badge('no topic');
 }
 
 /** @param {Queue} queue */

@@ -16,6 +16,12 @@ export function oldestAge(counts) {
   return counts.backlog > 0 ? duration(counts.oldestAgeMs) : '–';
 }
 
+/** @param {QueueSummary} queue */
+export function backlogOf({ backlog, topicsHidden }) {
+  if (!topicsHidden) return count(backlog);
+  return backlog > 0 ? `at least ${count(backlog)}` : 'unknown';
+}
+
 /** @param {QueueCounts} counts */
 export function delayedCount({ delayed, delayedIncomplete }) {
   if (!delayedIncomplete) return count(delayed);
@@ -45,7 +51,7 @@ export function queuesView(page) {
   const columns = [
     { title: 'Name', sort: (q) => q.name, cell: nameOf },
     { title: 'Topics', minor: true, cell: (q) => shorten(q.topics.join(', '), 80) },
-    { title: 'Backlog', numeric: true, sort: (q) => q.backlog, cell: (q) => count(q.backlog) },
+    { title: 'Backlog', numeric: true, sort: (q) => q.backlog, cell: backlogOf },
     { title: 'Trend', minor: true, cell: (q) => trends.sparkline(q.name) },
     { title: 'In flight', numeric: true, minor: true, sort: (q) => q.inFlight, cell: (q) => count(q.inFlight) },
     { title: 'Delayed', numeric: true, minor: true, sort: (q) => q.delayed, cell: delayedCount },

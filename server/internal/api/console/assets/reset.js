@@ -8,7 +8,7 @@ import { reload } from './page.js';
 import { localTime, timeExamples } from './start.js';
 import { field, notice, select, table } from './widgets.js';
 
-/** @import { Group, ResetPlan } from './types.js' */
+/** @import { Group, ResetPlan, TopicSummary } from './types.js' */
 
 const maxPreviewRows = 200;
 
@@ -16,8 +16,8 @@ const maxPreviewRows = 200;
 const examples = { time: timeExamples, offset: '1200', shift: '-100' };
 
 /** @param {Group} group */
-export function resetOffsets(group) {
-  const topic = select([...new Set(group.partitions.map((p) => p.topic))]);
+export async function resetOffsets(group) {
+  const topic = select(await topicsOf(group));
   const partition = h('input', { type: 'number', min: 0, placeholder: 'All' });
   const target = select([['earliest', 'The earliest record'], ['latest', 'The end'], ['time', 'A time'], ['offset', 'An offset'], ['shift', 'Shift by']]);
   const value = h('input', { disabled: true });
@@ -52,13 +52,26 @@ export function resetOffsets(group) {
       /** @type {[Group, ResetPlan]} */
       const [{ members }, current] = await Promise.all([get(route, {}, signal), get(`${route}/reset`, query, signal)]);
       plan = current;
-      return { content: [members.length > 0 && notice('warn', 'The group has members.', 'Stop its consumers first, or they would overwrite the new offsets.'), ...describe(plan)] };
+      return { isImpossible: members.length > 0, content: [members.length > 0 && notice('warn', 'The group has members.', 'Stop its consumers first, or they would overwrite the new offsets.'), ...describe(plan)] };
     },
     async submit() {
       await change('PUT', `${route}/offsets`, plan);
       reload(notice('good', 'The offsets are reset.'));
     },
   });
+}
+
+/**
+ * A group that has never committed has no topics yet, so the user chooses among all.
+ * @param {Group} group
+ */
+async function topicsOf({ partitions }) {
+  if (partitions.length > 0) return [...new Set(partitions.map((p) => p.topic))];
+  /** @type {{ topics: TopicSummary[] }} */
+  const { topics } = await get('/topics', { view: 'summary' });
+  const names = topics.filter((t) => !t.internal).map((t) => t.name);
+  if (names.length === 0) throw new Error('There is no topic that you may see, so the group can have no offsets');
+  return names;
 }
 
 /**

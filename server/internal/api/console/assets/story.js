@@ -1,6 +1,7 @@
 // The story of one key or correlation id across all topics, as a timeline with causes that grows while it is open.
 
 import { get, path } from './api.js';
+import { Causes } from './causes.js';
 import { positionOf } from './checkpoints.js';
 import { previewOf } from './decoded.js';
 import { Discovery } from './discovery.js';
@@ -12,13 +13,13 @@ import { emptyState, progress } from './parts.js';
 import { absenceOf, expandable, headerOf, storedContents, transactionBadge } from './record.js';
 import { Problem, sleep } from './request.js';
 import { ShownRecords } from './shown.js';
-import { ending } from './waiting.js';
+import { ending, troublesOf } from './waiting.js';
 import { badge, button, field, form, notice } from './widgets.js';
 
-/** @import { Survey } from './discovery.js' */
 /** @import { Effects } from './effects.js' */
 /** @import { Page } from './page.js' */
-/** @import { RecordsPage, StoryPage, StoryRecord } from './types.js' */
+/** @import { QueueSummary, RecordsPage, StoryPage, StoryRecord } from './types.js' */
+/** @import { Situation } from './waiting.js' */
 
 /**
  * @typedef {object} Step
@@ -66,8 +67,8 @@ class Story {
   /** The story stands still at this number of steps, until the user continues it. */
   #enough = stepsPerSearch;
   #isCancelled = false;
-  /** @type {Survey | undefined} */
-  #survey;
+  /** @type {Situation | undefined} */
+  #situation;
   /** @type {Map<string, string>} Where each search of #followOtherStreams continues. */
   #cursors = new Map();
 
@@ -82,7 +83,8 @@ class Story {
   }
 
   start() {
-    const discovery = new Discovery(this.#page.signal);
+    const discovery = new Discovery(this.#page.signal, () => true);
+    const causes = new Causes(discovery, this.#page.signal);
     this.#page.body.append(this.#status, this.#timeline, this.#ending);
     this.#draw();
     // Each poll makes one request for the story, so that a long search does not look like a node that hangs.
@@ -93,7 +95,11 @@ class Story {
     this.#page.poll(2 * interval, async () => {
       const survey = await discovery.survey();
       const allowed = await Promise.all(survey.services.map((service) => !service.topic || discovery.mayRead(service.topic)));
-      this.#survey = { ...survey, services: survey.services.filter((_, i) => allowed[i]) };
+      const services = survey.services.filter((_, i) => allowed[i]);
+      const troubles = await causes.explain(troublesOf([...this.#steps.values()], services));
+      /** @type {{ queues: QueueSummary[] }} */
+      const { queues } = services.length > 0 ? await get('/queues', {}, this.#page.signal) : { queues: [] };
+      this.#situation = { ...survey, services, troubles, queues };
       this.#draw();
     });
   }
@@ -173,9 +179,9 @@ class Story {
     const steps = order([...this.#steps.values()]);
     drawTimeline(this.#timeline, steps);
     patch(this.#status, this.#summary(steps));
-    const follow = this.#isPaused ? undefined : this.#last?.follow;
+    const last = this.#isPaused ? undefined : this.#last;
     // The start of a stream does not tell what is pending at its end.
-    patch(this.#ending, follow?.hasStreams && ending(steps, this.#survey, follow.searched && follow.topicsBehind === 0));
+    patch(this.#ending, last?.follow.hasStreams && ending(steps, this.#situation, last));
   }
 
   /** @param {Step[]} steps */

@@ -56,13 +56,14 @@ export class Trends {
   /**
    * Says how the consumers are doing. The worst partition decides that.
    * @param {string} name
+   * @param {HTMLElement | false} [doubt] says what the lag leaves out, and takes the place of good news
    */
-  outlook(name) {
+  outlook(name, doubt) {
     const lag = this.points(name).at(-1)?.[1];
     if (lag === undefined) return '';
     const lanes = this.#lanes.get(name) ?? [];
     const verdicts = lanes.map(judge);
-    if (lag === 0 || verdicts.every(({ state }) => state === 'idle')) return badge('caught up', 'good');
+    if (lag === 0 || verdicts.every(({ state }) => state === 'idle')) return doubt || badge('caught up', 'good');
     for (const state of /** @type {const} */ (['stuck', 'falling', 'unknown', 'steady', 'gaining'])) {
       const found = verdicts.filter((verdict) => verdict.state === state);
       if (found.length === 0) continue;
@@ -72,7 +73,7 @@ export class Trends {
       if (state === 'unknown') return h('span', { class: 'muted' }, 'measuring…');
       return state === 'steady' ? badge(`${time} behind`, 'warn') : badge(`in ${time}`, 'info');
     }
-    return badge('keeping up', 'good');
+    return doubt || badge('keeping up', 'good');
   }
 }
 

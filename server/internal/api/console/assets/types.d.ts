@@ -129,6 +129,7 @@ export interface RecordsPage {
   revision: string;
   scanned: number;
   remaining: number;
+  unsealed?: string;
   undecoded?: string;
   undecodedRecords?: number;
   hint?: string;
@@ -144,6 +145,7 @@ export interface StoryPage {
   next?: string;
   scanned: number;
   topics: number;
+  topicsHidden?: boolean;
   topicsLeft: number;
   partial: boolean;
   follow: { hasStreams: boolean; searched: boolean; topicsBehind: number; topicsUnfollowed: number };
@@ -169,7 +171,15 @@ export interface Span {
   nextOffset: number;
 }
 
-export interface GroupSummary {
+/** What the lag of a group leaves out. */
+export interface LagGaps {
+  topicsHidden?: boolean;
+  missed?: number;
+  uncommitted?: number;
+}
+
+export interface GroupSummary extends LagGaps {
+  displayOnly?: boolean;
   name: string;
   state: string;
   members?: number;
@@ -187,7 +197,7 @@ export interface GroupPartition extends Span {
   member?: string;
 }
 
-export interface Group {
+export interface Group extends LagGaps {
   name: string;
   displayOnly?: boolean;
   type: string;
@@ -218,6 +228,7 @@ export interface QueueSummary extends QueueCounts {
   topics: string[];
   deadLetterTopic?: string;
   deadLetters: number;
+  topicsHidden?: boolean;
 }
 
 export interface QueueConfig {
@@ -260,7 +271,11 @@ export interface Transaction {
   producerId: number;
   ageMs: number;
   timeoutMs: number;
-  partitions: (Span & { openOffset: number })[];
+  partitions: HeldPartition[];
+}
+
+export interface HeldPartition extends Span {
+  openOffset: number;
 }
 
 export interface User {

@@ -1,48 +1,114 @@
-// The end of a story: what its entities are waiting for, and why.
+// The end of a story: what its services are waiting for, what has gone wrong, and what could not be checked.
 
+import { reasonOf } from './causes.js';
 import { positionOf } from './checkpoints.js';
-import { commandOf } from './discovery.js';
+import { commandOf, effectCommands, parkedCommands } from './discovery.js';
 import { h } from './dom.js';
 import { clockTime, hasEffects, pendingOf, whyGivenUp } from './effects.js';
-import { count, duration, plural, shorten } from './format.js';
+import { count, duration, shorten } from './format.js';
 import { link } from './page.js';
+import { commandList } from './parts.js';
 import { headerOf } from './record.js';
+import { isListed, isReported, itemsOf } from './service_state.js';
 import { notice, section } from './widgets.js';
 
+/** @import { Explanation } from './causes.js' */
 /** @import { Service, Survey } from './discovery.js' */
 /** @import { Pending } from './effects.js' */
+/** @import { Listed } from './service_state.js' */
 /** @import { Step } from './story.js' */
-/** @import { StoryRecord } from './types.js' */
+/** @import { QueueSummary, StoryPage, StoryRecord } from './types.js' */
 /** @import { Tone } from './widgets.js' */
 
-/** @typedef {{ tone: Tone, headline: string, detail?: string, commands?: string[] }} Wait */
+/** @typedef {{ tone: Tone, headline: string, detail?: string, commands?: string[], service?: Service }} Wait */
+/** @typedef {Listed & Explanation & { service: Service }} Trouble A parked or rejected input of the story. */
+/**
+ * The services of a Situation are only those whose topics the user may read.
+ * @typedef {Survey & { troubles: Trouble[], queues: QueueSummary[] }} Situation
+ */
 
 const tones = ['bad', 'warn', 'info', 'plain'];
 const maxShown = 20;
+// A running service reports on an input within this time. Until then, it has most likely handled it.
+const reportDelay = 15_000;
+// An instance names the parked events of at most this many streams.
+const maxNamedParked = 100;
+
+/**
+ * Returns the parked and rejected inputs that the services list of a story.
+ * @param {Step[]} steps
+ * @param {Service[]} services
+ */
+export function troublesOf(steps, services) {
+  const positions = new Set(steps.map(({ record }) => positionOf(record)));
+  return services.flatMap((service) => [...itemsOf(service, 'parked'), ...itemsOf(service, 'rejected')]
+    .filter((item) => positions.has(positionOf(item))).map((item) => ({ ...item, service })));
+}
 
 /**
  * @param {Step[]} all
- * @param {Survey | undefined} survey has only services whose topics the user may read
- * @param {boolean} isComplete whether the steps are the whole story
+ * @param {Situation | undefined} situation
+ * @param {StoryPage} last is the newest page of the story
  */
-export function ending(all, survey, isComplete) {
+export function ending(all, situation, last) {
   const steps = all.filter(({ record }) => record.transaction !== 'aborted' && record.transaction !== 'open');
-  const { services = [], forbidden = [], now = Date.now() } = survey ?? {};
+  const { now = Date.now(), troubles: explained = [] } = situation ?? {};
+  // A step that has arrived since the last survey has no explanation yet.
+  const troubles = troublesOf(steps, situation?.services ?? []).map((t) => (
+    explained.find((e) => e.service === t.service && e.kind === t.kind && e.at === t.at && positionOf(e) === positionOf(t))
+      ?? { ...t, absence: 'it is being read' }
+  ));
+  const services = (situation?.services ?? []).filter((s) => (
+    troubles.some((t) => t.service === s) || steps.some(({ record }) => s.topic === record.topic || isInput(s, record))
+  ));
   const pending = pendingOf(steps);
+  const reports = services.map((service) => check(service, steps, pending, troubles, now));
+  const serviceOf = (/** @type {StoryRecord} */ record) => services.find((service) => service.topic === record.topic);
   const waits = [
-    ...services.flatMap((service) => waitsForService(service, steps, pending, now)),
-    ...pending.map((p) => waitForEffect(p, services.find((service) => service.topic === p.record.topic), now)),
+    ...reports.flatMap((report) => report.waits),
+    ...pending.map((p) => ({ ...waitForEffect(p, serviceOf(p.record), now), service: serviceOf(p.record) })),
+    ...failedCalls(steps, pending, serviceOf),
   ].sort((a, b) => tones.indexOf(a.tone) - tones.indexOf(b.tone));
-  const concernsService = steps.some(({ record, effects }) => effects || services.some((s) => s.topic === record.topic || isInput(s, record)));
-  if (waits.length === 0 && !(concernsService && survey && isComplete)) return false;
+  if (waits.length === 0 && !(situation && (services.length > 0 || steps.some((step) => step.effects)))) return false;
+  const unknown = [...reports.flatMap((report) => report.unknown), ...gapsOf(all, situation, last)];
+  const names = shorten(services.map((service) => service.name).join(', '), 300);
+  const checked = `The page has checked the calls, timers and inputs of ${names}, and the queues that you may see.`;
   return section('Waiting for', h(
     'div', { class: 'stack tight' },
-    waits.slice(0, maxShown).map((w) => notice(w.tone, shorten(w.headline, 700), w.detail && h('p', {}, w.detail), w.commands && h('pre', {}, w.commands.join('\n')))),
+    waits.slice(0, maxShown).map(waitNotice),
     waits.length > maxShown && h('p', {}, `And ${count(waits.length - maxShown)} more.`),
-    waits.length === 0 && (services.length > 0 ? notice('good', 'Nothing is pending', 'in the services that you may see.') : notice('plain', 'No call or timer is pending', 'in the topics that you may read.')),
-    forbidden.length > 0 && h('p', { class: 'muted' }, `A stopped service or a parked event may be missing here, because you may not read ${shorten(forbidden.join(', '), 300)}.`),
+    unknown.length > 0 && notice('plain', 'Not known', unknown.slice(0, maxShown).map((text) => h('p', {}, text))),
+    waits.length + unknown.length === 0 && notice('good', 'Nothing is pending', checked, ' It has not checked other consumers.'),
     services.length > 0 && h('p', {}, link('services', {}, 'All services')),
   ));
+}
+
+/** @param {Wait} wait */
+function waitNotice({ tone, headline, detail, commands = [], service }) {
+  const page = service && tone === 'bad' && link('service', { name: service.name }, `Open ${shorten(service.name, 60)}`);
+  return notice(tone, shorten(headline, 700), detail && h('p', {}, shorten(detail, 1000)), commandList(commands), page);
+}
+
+/**
+ * Says which parts of a story the page cannot see, apart from those of single services.
+ * @param {Step[]} steps
+ * @param {Situation | undefined} situation
+ * @param {StoryPage} last
+ */
+function gapsOf(steps, situation, { follow, partial, topicsHidden }) {
+  const { services = [], forbidden = [], queues = [] } = situation ?? {};
+  const topics = new Set(steps.map(({ record }) => record.topic));
+  const unowned = steps.filter(({ record, effects }) => effects && !services.some((s) => s.topic === record.topic));
+  const busy = queues.filter((q) => q.backlog + q.deadLetters > 0 && q.topics.some((topic) => topics.has(topic)));
+  const list = (/** @type {string[]} */ names) => shorten([...new Set(names)].join(', '), 300);
+  return [
+    (!follow.searched || partial || follow.topicsBehind + follow.topicsUnfollowed > 0) && 'The story may have more records.',
+    steps.some(({ record }) => record.transaction === 'open') && 'An open transaction may add records to the story.',
+    forbidden.length > 0 ? `A stopped service or a parked event may be missing here, because you may not read ${list(forbidden)}.`
+      : topicsHidden && 'A service may be missing here, because there are topics that you may not read.',
+    situation && unowned.length > 0 && `The state of the service that writes ${list(unowned.map(({ record }) => record.topic))} is unknown.`,
+    ...busy.map((q) => `The queue ${shorten(q.name, 60)} has a backlog or dead letters, which may be of this story.`),
+  ].filter((gap) => typeof gap === 'string');
 }
 
 /** @param {StoryRecord} record */
@@ -51,24 +117,51 @@ function typeOf(record) {
 }
 
 /**
+ * An entity reads its own topic only for the records of other writers.
  * @param {Service} service
  * @param {StoryRecord} record
  */
-function isInput({ reads }, record) {
+function isInput({ reads, topic, source }, record) {
   const types = reads.get(record.topic);
-  return types !== undefined && !hasEffects(record) && (types.length === 0 || types.includes(typeOf(record)));
+  const isOwn = record.topic === topic && headerOf(record, /^ce_source$/) === source;
+  return types !== undefined && !isOwn && !hasEffects(record) && (types.length === 0 || types.includes(typeOf(record)));
 }
 
 /**
- * Reports whether an entity's checkpoints have passed an input. Only the entity knows the stream that gets it, so all
- * partitions count.
+ * @param {StoryRecord} record
+ * @param {Map<string, number[]>} offsets
+ */
+function isBelow({ topic, partition, offset }, offsets) {
+  return offset < (offsets.get(topic)?.[partition] ?? 0);
+}
+
+/**
+ * Reports whether a service has passed an input. Only an entity knows the stream that gets it, so all partitions count.
  * @param {Service} service
  * @param {StoryRecord} record
  */
-function isPassed({ checkpoints }, record) {
+function isPassed({ topic, checkpoints, latest }, record) {
   const added = checkpoints.filter((c) => c.topic === record.topic && c.type === typeOf(record));
-  const relevant = added.length > 0 ? added : checkpoints.filter((c) => !c.topic);
-  return relevant.length > 0 && relevant.every((c) => record.offset < (c.offsets.get(record.topic)?.[record.partition] ?? 0));
+  const general = topic ? checkpoints.filter((c) => !c.topic) : latest;
+  const relevant = added.length > 0 ? added : general;
+  return relevant.length > 0 && relevant.every(({ offsets }) => isBelow(record, offsets));
+}
+
+/**
+ * A rejection leaves no record, so only the lists of the instances tell it from a decision to do nothing. This
+ * returns why they do not cover an input that an entity has passed, or '' if they do.
+ * @param {Service} service
+ * @param {Step} step
+ */
+function whyUncovered(service, { record, at }) {
+  if (!isListed(service)) return 'an instance does not report its rejected inputs';
+  const owners = service.latest.filter((i) => i.partitions.length > 0);
+  if (owners.some((i) => i.keptSince > at)) return 'an instance that may have handled it is gone';
+  const written = Date.parse(headerOf(record, /^ce_time$/)) || at;
+  const isTooOld = service.latest.some((i) => Math.min(at, written) <= (i.listing?.rejectedUntil ?? 0));
+  if (isTooOld) return 'its instances list only their newest rejected inputs';
+  const isReached = owners.length > 0 && owners.every((i) => isBelow(record, i.reached));
+  return isReached ? '' : 'its instances have not reported on it yet';
 }
 
 /** @param {Step[]} steps */
@@ -78,36 +171,125 @@ function titlesOf(steps) {
 }
 
 /**
+ * Checks the inputs of one service.
  * @param {Service} service
  * @param {Step[]} steps
  * @param {Pending[]} pending
+ * @param {Trouble[]} troubles
  * @param {number} now
- * @returns {Wait[]}
+ * @returns {{ waits: Wait[], unknown: string[] }}
  */
-function waitsForService(service, steps, pending, now) {
+function check(service, steps, pending, troubles, now) {
   const name = shorten(service.name, 60);
-  const positions = new Set([...service.latest, ...service.checkpoints].flatMap((each) => each.parked));
+  const own = troubles.filter((trouble) => trouble.service === service);
+  const listed = own.filter((trouble) => trouble.kind === 'parked');
+  const positions = new Set([...service.latest, ...service.checkpoints].flatMap((each) => each.parked).concat(listed).map(positionOf));
   const parked = steps.filter(({ record }) => positions.has(positionOf(record)));
-  /** @type {Wait[]} */
-  const waits = parked.length === 0 ? [] : [{
-    tone: 'bad', headline: `${name} has parked ${titlesOf(parked)}`, commands: [commandOf(service, 'parked')],
-    detail: 'Later events of the stream wait behind it. The command shows the reason, and can replay or drop it.',
-  }];
-  if (!service.topic) return waits;
+  const rejected = new Set(own.filter((trouble) => trouble.kind === 'rejected' && !trouble.ofStream).map(positionOf));
+  const waits = [...waitForParked(service, parked, listed), ...rejections(service, steps, own)];
+
   // A decision shows that an input was handled before the next checkpoint does.
-  const handled = new Set(steps.filter(({ record }) => record.topic === service.topic).map(({ record }) => headerOf(record, /^ce_causationid$/)));
-  handled.delete('');
-  const inputs = steps.filter((step) => isInput(service, step.record) && !parked.includes(step) && !handled.has(headerOf(step.record, /^ce_id$/)) && !isPassed(service, step.record));
+  const decisions = steps.filter(({ record }) => record.topic === service.topic);
+  const handled = new Set(decisions.map(({ record }) => headerOf(record, /^ce_causationid$/)).filter(Boolean));
+  const undecided = steps.filter((step) => isInput(service, step.record) && !parked.includes(step)
+    && !handled.has(headerOf(step.record, /^ce_id$/)) && !rejected.has(positionOf(step.record)));
+  const inputs = undecided.filter((step) => !isPassed(service, step.record));
   const effects = pending.filter((p) => p.record.topic === service.topic && !(Date.parse(p.due) > now));
   const list = [titlesOf(inputs), ...new Set(effects.map(({ start }) => `${start.kind} ${start.name}`))].filter(Boolean).join(', ');
   const isCatchingUp = service.unnamed === 0 && service.live.length > 0 && service.live.every((i) => i.state !== 'ready');
+  const lagMs = Math.max(0, ...service.live.map((i) => (i.lagging ? i.lagMs ?? 0 : 0)));
+  const unknown = [];
   if (list && (service.isDown || isCatchingUp)) {
-    waits.push({ tone: service.isDown ? 'bad' : 'warn', headline: `${name} ${service.isDown ? 'has no instance' : 'is catching up'}`, detail: `It has yet to handle ${list}.` });
+    const headline = `${name} ${service.isDown ? 'has no instance' : 'is catching up'}`;
+    waits.push({ tone: service.isDown ? 'bad' : 'warn', headline, detail: `It has yet to handle ${list}.`, service });
+  } else if (inputs.some(({ at }) => lagMs > 0 || now - at > reportDelay)) {
+    const detail = lagMs > 0 ? `Its oldest input has waited for ${duration(lagMs)}.` : '';
+    waits.push({ tone: 'info', headline: `${name} has yet to handle ${titlesOf(inputs)}`, detail });
   } else if (inputs.length > 0) {
-    const lag = service.latest.length > 0 && service.group?.lag;
-    waits.push({ tone: 'info', headline: `${name} has yet to handle ${titlesOf(inputs)}`, detail: lag ? `Its lag is ${plural(lag, 'record')}.` : '' });
+    unknown.push(`${name} has not reported on ${titlesOf(inputs)} yet.`);
   }
-  return waits;
+
+  const passed = service.topic ? undecided.filter((step) => !inputs.includes(step)) : [];
+  for (const [why, some] of Map.groupBy(passed, (step) => whyUncovered(service, step))) {
+    if (why) unknown.push(`${name} may have rejected ${titlesOf(some)}: ${why}.`);
+  }
+  if (!isReported(service) || service.latest.some((i) => i.parked.length >= maxNamedParked)) {
+    unknown.push(`${name} may have parked an event of this story: its instances do not name all.`);
+  }
+  return { waits, unknown };
+}
+
+/**
+ * @param {Service} service
+ * @param {Step[]} parked
+ * @param {Trouble[]} listed
+ * @returns {Wait[]}
+ */
+function waitForParked(service, parked, listed) {
+  return [...Map.groupBy(parked, ({ record }) => record.key ?? '')].map(([key, steps]) => {
+    const positions = steps.map(({ record }) => positionOf(record));
+    const own = listed.filter((item) => positions.includes(positionOf(item)));
+    const first = own.find((item) => item.state !== 'behind') ?? own[0];
+    const instance = service.live.find((i) => i === first?.instance) ?? service.live[0];
+    const reason = first ? reasonOf(first) : 'The reason is unknown: no instance reports it.';
+    const list = first?.cause ? [] : [commandOf(instance, 'parked')];
+    return {
+      tone: 'bad', service, detail: reason, commands: [...list, ...(first ? parkedCommands(instance, first) : [])],
+      headline: `${shorten(service.name, 60)} has parked ${titlesOf(steps)}${key && `, with the key ${shorten(key, 80)}`}`,
+    };
+  });
+}
+
+/**
+ * @param {Service} service
+ * @param {Step[]} steps
+ * @param {Trouble[]} troubles
+ * @returns {Wait[]}
+ */
+function rejections(service, steps, troubles) {
+  return troubles.filter((trouble) => trouble.kind === 'rejected').flatMap((trouble) => {
+    const step = steps.find(({ record }) => positionOf(record) === positionOf(trouble));
+    if (!step) return [];
+    const stream = steps.filter(({ record }) => record.topic === step.record.topic && record.key === step.record.key);
+    // The stream itself records the refusal of a call, which failedCalls shows.
+    if (trouble.ofStream && stream.some(({ effects }) => effects?.changes.some((c) => c.state === 'refused'))) return [];
+    const input = trouble.ofStream ? `a timer or another input of the stream ${shorten(step.record.key ?? '', 80)}` : step.title;
+    return { tone: 'bad', service, headline: `${shorten(service.name, 60)} has rejected ${input}`, detail: reasonOf(trouble) };
+  });
+}
+
+/**
+ * Returns the calls that have ended without success. Nothing waits for them, but their work is not done.
+ * @param {Step[]} steps
+ * @param {Pending[]} pending
+ * @param {(record: StoryRecord) => Service | undefined} serviceOf
+ * @returns {Wait[]}
+ */
+function failedCalls(steps, pending, serviceOf) {
+  const notes = steps.flatMap(({ record, effects }) => (effects?.changes ?? []).map((note) => ({ record, note })))
+    .filter(({ note }) => note.op === 'note' && !pending.some(({ start }) => start.key === note.key));
+  return [...Map.groupBy(notes, ({ note }) => note.key).values()].flatMap((all) => {
+    const givenUp = all.findLast(({ note }) => note.state === 'given-up')?.note;
+    const last = all.at(-1);
+    if (!last || !['refused', 'given-up'].includes(last.note.state)) return [];
+    const { record, note: { name, state, handlerError } } = last;
+    const service = serviceOf(record);
+    const headline = givenUp ? `${name} was given up, ${whyGivenUp(givenUp)}` : `the response to ${name} was refused`;
+    const outcome = state === 'refused' ? `Its handler has refused to go on: ${handlerError}` : 'Its handler has decided what follows.';
+    const detail = `${describe('call', name, record, service)}, has ended. ${outcome}`;
+    return { tone: state === 'refused' ? 'bad' : 'warn', headline, detail, service };
+  });
+}
+
+/**
+ * @param {string} kind
+ * @param {string} name
+ * @param {StoryRecord} record
+ * @param {Service | undefined} service
+ */
+function describe(kind, name, record, service) {
+  const owner = shorten(service?.name ?? record.topic, 60);
+  return `The ${kind} ${name} of ${owner}, in the stream ${shorten(record.key ?? '', 80)}`;
 }
 
 /**
@@ -117,9 +299,8 @@ function waitsForService(service, steps, pending, now) {
  * @returns {Wait}
  */
 function waitForEffect({ record, start: { kind, name, key }, due, note }, service, now) {
-  const what = `The ${kind} ${name} of ${shorten(service?.name ?? record.topic, 60)}, in the stream ${shorten(record.key ?? '', 80)}`;
-  const act = (/** @type {string[]} */ ...words) => commandOf(service, `${kind}s`, ...words, '--stream', record.key ?? '', '--key', key, '--reason', 'TEXT');
-  const commands = kind === 'timer' ? [act('move', '--to', '+1h'), act('cancel')] : [act('retry'), act('give-up')];
+  const what = describe(kind, name, record, service);
+  const commands = effectCommands(service?.live[0], kind, { stream: record.key ?? '', key });
   const since = clockTime(note?.since ?? '');
   switch (note?.state) {
     case 'failing': {
@@ -133,7 +314,7 @@ function waitForEffect({ record, start: { kind, name, key }, due, note }, servic
       return { tone: 'bad', headline: `${name} was given up, ${whyGivenUp(note)}`, detail: `${what}, is not sent again. ${handler}` };
     }
     case 'waiting':
-      return { tone: 'warn', headline: `${name} waits for a parked input`, detail: `${what}, fires after it.`, commands: [commandOf(service, 'parked')] };
+      return { tone: 'warn', headline: `${name} waits for a parked input`, detail: `${what}, fires after it.`, commands: [commandOf(service?.live[0], 'parked')] };
   }
   if (kind !== 'timer') return { tone: 'info', headline: `${name} has no response yet`, detail: `${what}, started at ${clockTime(record.time ?? '')}.` };
   const left = Date.parse(due) - now;
