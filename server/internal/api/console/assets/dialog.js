@@ -58,7 +58,9 @@ export function openDialog({ title, content, action, dismiss = 'Cancel', submit,
     show(outlook, freshness.element, shown);
     void freshness.poll(previewInterval, signal, async () => {
       if (busy) return;
+      const wasImpossible = result?.isImpossible;
       result = await preview(signal);
+      if (wasImpossible && !result?.isImpossible) show(problem); // Its cause is gone.
       patch(shown, result?.content);
     }, () => {
       if (signal.aborted) return;
@@ -66,6 +68,11 @@ export function openDialog({ title, content, action, dismiss = 'Cancel', submit,
       if (result) mustConfirm = phrase !== undefined && !result.isHarmless;
       update();
     });
+  }
+
+  function changeInput() {
+    show(problem); // It is about the earlier input.
+    startPreview();
   }
 
   async function run() {
@@ -96,7 +103,7 @@ export function openDialog({ title, content, action, dismiss = 'Cancel', submit,
     'stack tight',
     run,
     h('h2', {}, shorten(title)),
-    h('div', { class: 'stack tight', oninput: startPreview }, content),
+    h('div', { class: 'stack tight', oninput: changeInput }, content),
     preview && outlook,
     phrase && confirmation,
     problem,
