@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/services/shop"
 	"github.com/stela-db/stela/services/shop/audit"
 	"github.com/stela-db/stela/services/shop/gateway"
 	"github.com/stela-db/stela/services/shop/provider"

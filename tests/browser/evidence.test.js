@@ -94,6 +94,8 @@ test('a group whose unread records were removed is not caught up', async (t) => 
   await commit('sleepers', 'clicks', 1);
   const kafka = cluster.kafka('janitor').admin();
   t.after(() => kafka.disconnect());
+  await kafka.connect();
+  await kafka.fetchTopicOffsets('clicks'); // The deletion needs the metadata.
   await kafka.deleteTopicRecords({ topic: 'clicks', partitions: [{ partition: 0, offset: '3' }] });
   const tab = await open(t, admin);
   await tab.visit('groups');
@@ -155,25 +157,25 @@ test('a restricted user sees that a transaction holds back her topic', async (t)
 });
 
 test('a rejected order shows its reason to those who may read it, until it is erased', async (t) => {
-  await cluster.api('POST', '/topics/order-events/records', [{ key: hostile, value: { orderId: 'r1', total: 5, secretMember: 1 } }]);
+  await cluster.api('POST', '/topics/order-events/records', [{ key: hostile, value: { orderId: 'r1', total: 5, status: 'secretStatus' } }]);
   const [story, service] = [await open(t, admin), await open(t, { ...admin, ...phone })];
   await story.visit('story', { id: hostile });
-  await story.sees(/^order has rejected/, /secretMember/i);
+  await story.sees(/^order has rejected/, /secretStatus/i);
   await lacks(story, /Nothing is pending/);
   await service.visit('service', { name: 'order' });
-  await service.waitFor(region(service, 'Rejected inputs').getByText(/secretMember/i));
+  await service.waitFor(region(service, 'Rejected inputs').getByText(/secretStatus/i));
   await assertHarmless(service);
 
   await cluster.stela(['acl', 'allow', 'alice', 'read', '--topic', 'order-checkpoints']);
   const restricted = await open(t, { user: 'alice' });
   await restricted.visit('service', { name: 'order' });
   await restricted.sees('The reason is unknown: you may not read order-events', 'unknown key');
-  await lacks(restricted, /secretMember|injected/i);
+  await lacks(restricted, /secretStatus|injected/i);
   const checkpoints = await cluster.api('GET', '/topics/order-checkpoints/records?limit=10000');
-  assert.doesNotMatch(JSON.stringify(checkpoints), /secretMember|injected/i);
+  assert.doesNotMatch(JSON.stringify(checkpoints), /secretStatus|injected/i);
 
   await cluster.api('DELETE', `/topics/order-events/streams/${encodeURIComponent(hostile)}?before=end&erase=true`);
-  for (const tab of [story, service]) await eventually(() => lacks(tab, /secretMember/i), 30_000);
+  for (const tab of [story, service]) await eventually(() => lacks(tab, /secretStatus/i), 30_000);
 });
 
 test('a story gives no all-clear to a user who may not read all topics', async (t) => {
