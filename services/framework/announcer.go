@@ -120,6 +120,8 @@ func (a *announcer) announce(ctx context.Context) {
 	if listed := a.lists.listed.Load(); listed != nil {
 		hasNews = hasNews || next.Listing == nil || *next.Listing != listed.offset
 		next.Listing, next.Reached = new(listed.offset), listed.reached
+	} else {
+		next.Listing, next.Reached = nil, nil
 	}
 	oldest := a.member.timers.Oldest()
 	isOverdue := a.isOverdue(a.self.TimerDueAt, a.written) || oldest != nil && a.isOverdue(oldest.Due, a.now())

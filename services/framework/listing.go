@@ -39,7 +39,7 @@ type listingWriter struct {
 	ready  *atomic.Bool // of the session
 
 	condition atomic.Pointer[checkpoints.Condition] // the last one that the announcer has seen
-	listed    atomic.Pointer[listedState]           // nil before the first listing
+	listed    atomic.Pointer[listedState]           // nil while the log has no current listing
 
 	// The goroutine of list owns all below.
 	items      listedItems
@@ -88,6 +88,9 @@ func (l *listingWriter) list(ctx context.Context, id string) {
 		l.pausedTo = time.Now().Add(min(listPauseFactor*time.Since(started), maxListPause))
 		if err != nil {
 			l.logger.Debug("the console's lists are not current", "service", l.definition.Name, "error", err)
+			// An outdated listing would say that nothing is wrong.
+			l.listed.Store(nil)
+			l.written, l.refreshed = checkpoints.Listing{}, time.Time{}
 			return
 		}
 		l.basis, l.refreshed = basis, started
@@ -127,7 +130,6 @@ func (l *listingWriter) write(ctx context.Context, listing *checkpoints.Listing)
 	if err != nil {
 		return 0, err
 	}
-	l.written = checkpoints.Listing{} // A write that fails may still replace the previous listing.
 	result := make(chan error, 1)
 	l.shared.producer.ProduceAsync(ctx, record, func(_ *client.Record, err error) { result <- err })
 	select {
@@ -152,34 +154,37 @@ func (l *listingWriter) addPending(ctx context.Context, to *checkpoints.Listing,
 		calls = oncall.First(source, names, oncall.Calls, failing, l.now())
 	}
 	timers := oncall.First(source, names, oncall.Timers, oncall.Filter{Limit: maxListed}, l.now())
+	pending := slices.Concat(calls.Items, timers.Items)
+	subjects := make([]subject, len(pending))
+	for i := range pending {
+		p := &pending[i]
+		// The errors are those of notes, which quote no personal values.
+		subjects[i] = subject{stream: p.Stream, cause: cmp.Or(p.HandlerError, p.Error), position: state.RecordPosition{
+			Topic: l.definition.Topic, Partition: client.PartitionOf(p.Stream, basis.term.partitions),
+			Offset: outbox.ProgressOf(tx, p.Stream, p.Key).Offset,
+		}}
+	}
 	err = tx.Err()
 	tx.Discard()
 	if err != nil {
 		return err
 	}
 	to.MoreTimers = timers.Next != ""
-	if to.Calls, err = l.pendingItems(ctx, calls.Items); err != nil {
-		return err
-	}
-	to.Timers, err = l.pendingItems(ctx, timers.Items)
-	return err
-}
-
-func (l *listingWriter) pendingItems(ctx context.Context, pending []oncall.Item) (items []checkpoints.Item, _ error) {
 	for i := range pending {
-		p := &pending[i]
-		// The errors are those of notes, which quote no personal values.
-		item, found, err := l.items.get(ctx, subject{stream: p.Stream, cause: cmp.Or(p.HandlerError, p.Error)})
+		item, err := l.items.get(ctx, subjects[i])
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if found {
-			item.Name, item.Key, item.State, item.Attempts = p.Name, p.Key, p.State, p.Attempts
-			item.At = cmp.Or(p.Due, p.FailingSince)
-			items = append(items, item)
+		p := &pending[i]
+		item.Name, item.Key, item.State, item.Attempts = p.Name, p.Key, p.State, p.Attempts
+		item.At = cmp.Or(p.Due, p.FailingSince)
+		if i < len(calls.Items) {
+			to.Calls = append(to.Calls, item)
+		} else {
+			to.Timers = append(to.Timers, item)
 		}
 	}
-	return items, nil
+	return nil
 }
 
 // addParked prefers the records that hold up their streams to those that wait behind them.
@@ -202,7 +207,7 @@ func (l *listingWriter) addParked(ctx context.Context, to *checkpoints.Listing) 
 	for _, r := range slices.Concat(first, behind)[:min(len(report.Records), maxListed)] {
 		item := checkpoints.Item{RecordPosition: r.RecordPosition, State: checkpoints.Behind}
 		if r.Reason != behindReason {
-			item, _, err = l.inputItem(ctx, subject{position: r.RecordPosition, cause: r.Reason})
+			item, err = l.inputItem(ctx, subject{position: r.RecordPosition, cause: r.Reason})
 		}
 		if err != nil {
 			return err
@@ -230,31 +235,29 @@ func (l *listingWriter) addRejected(ctx context.Context, to *checkpoints.Listing
 			to.RejectedUntil = r.At
 			break
 		}
-		of := subject{stream: r.Key, cause: r.Reason}
+		of := subject{position: r.End, stream: r.Key, cause: r.Reason}
 		if r.Partition >= 0 {
 			position := state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
 			of = subject{position: position, cause: r.Reason}
 		}
-		item, found, err := l.inputItem(ctx, of)
+		item, err := l.inputItem(ctx, of)
 		if err != nil {
 			return err
 		}
-		if found {
-			item.At = r.At
-			to.Rejected = append(to.Rejected, item)
-		}
+		item.At = r.At
+		to.Rejected = append(to.Rejected, item)
 	}
 	return nil
 }
 
 // inputItem follows the rule of notes: a handler with keys may have put personal values into the cause, and the
 // input's record would still open them after the person is forgotten.
-func (l *listingWriter) inputItem(ctx context.Context, of subject) (checkpoints.Item, bool, error) {
+func (l *listingWriter) inputItem(ctx context.Context, of subject) (checkpoints.Item, error) {
 	withheld := l.definition.keys != nil
 	if withheld {
 		of.cause = ""
 	}
-	item, found, err := l.items.get(ctx, of)
+	item, err := l.items.get(ctx, of)
 	item.Withheld = withheld
-	return item, found, err
+	return item, err
 }

@@ -115,9 +115,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
 	}
 	lists := &listingWriter{env: e, shared: shared, owner: owner, store: rows, names: oncallService{s}.Names, ready: &current.ready}
-	lists.items = listedItems{
-		client: e.client, topic: s.definition.Topic, partitions: &current.partitions, known: map[subject]knownItem{},
-	}
+	lists.items = listedItems{client: e.client, known: map[subject]knownItem{}}
 	current.announcer = &announcer{
 		env: e, shared: shared, owner: owner, member: member, lists: lists, folded: folder.folded,
 		ready: s.Ready, lag: current.lag, lagAge: current.lagAge, self: s.describeInstance(e),

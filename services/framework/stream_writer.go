@@ -337,6 +337,10 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 			}
 			w.logger.Warn("input rejected", "service", w.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
 			rejected = append(rejected, w.core.rejection(in, verdict.Refusal))
+			if at := results[i].Appended; in.record == nil && results[i].Wrote {
+				end := state.RecordPosition{Topic: w.definition.Topic, Partition: at.Partition, Offset: at.FirstOffset}
+				rejected[len(rejected)-1].End = end
+			}
 			if in.record == nil && view.state() != w.core { // This instance would not see the stream's erasure.
 				rejected[len(rejected)-1].Preview = ""
 			}

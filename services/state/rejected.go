@@ -21,6 +21,8 @@ type RejectedInput struct {
 	// the offset -1, the topic and the key of its stream, and an ID.
 	Key string `json:"key"`
 	ID  string `json:"id,omitempty"`
+	// End is the position of the record with which such an input has ended its call or its timer, if it has one.
+	End RecordPosition `json:"end,omitzero"`
 }
 
 const maxPreviewBytes = 256

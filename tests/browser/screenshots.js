@@ -79,7 +79,7 @@ async function fill() {
 /** Gives the shop's services a failing mail, a timer, and parked and rejected inputs. */
 async function disturb(/** @type {string} */ sku) {
   const body = (/** @type {string} */ orderId) => JSON.stringify({ orderId, customerId: 'bounce-bob', lines: [{ sku, quantity: 1 }] });
-  const insured = [{ specversion: '1.0', id: 'e1', type: 'payment.insured', source: '/services/payment', data: {} }];
+  const insured = [{ specversion: '1.0', id: 'e1', type: 'payment.insured', source: '/services/payment', time: new Date().toISOString(), data: {} }];
   await cluster.api('POST', '/topics/payment-events/streams/order-1045', insured);
   for (const id of ['order-1043', 'order-1044', 'order-1045']) {
     await fetch(`${shop}/v1/orders`, { method: 'POST', body: body(id), headers: { 'Content-Type': 'application/json' } });

@@ -103,7 +103,7 @@ test('its provider is stopped', async (t) => {
 
 test('an event is parked', async (t) => {
   const [story, services] = await watch(t, 'o3');
-  await cluster.api('POST', '/topics/payment-events/streams/o3', [event('e1', 'payment.insured', { source: '/services/payment' })]);
+  await cluster.api('POST', '/topics/payment-events/streams/o3', [event('e1', 'payment.insured', { source: '/services/payment', time: new Date().toISOString() })]);
   await story.sees('payment has parked payment.insured, with the key o3', 'this release does not know payment.insured');
   await order('o3');
   await story.sees(/^payment has parked .*order.placed/);

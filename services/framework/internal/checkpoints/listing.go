@@ -27,8 +27,8 @@ type Listing struct {
 type Item struct {
 	// RecordPosition is that of the input. A reader of its topic finds the key there.
 	state.RecordPosition
-	// OfStream says that the item is in no topic, and that the position is that of its stream's first event.
-	// Every erasure in the stream removes that event.
+	// OfStream says that the item is in no topic, and that the position is that of a record of its stream. The
+	// position is zero if the service knows no such record.
 	OfStream bool `json:"ofStream,omitempty"`
 
 	// Name, Key and Attempts are those of a call or a timer.

@@ -49,6 +49,7 @@ export class Causes {
     const used = new Set();
     const explained = await Promise.all(items.map(async (item) => {
       const revision = revisions[topics.indexOf(item.topic)];
+      if (!item.topic) return { ...item, absence: 'only the service itself shows it' };
       if (!revision) return { ...item, absence: `you may not read ${item.topic}, or it is deleted` };
       const id = `${revision} ${positionOf(item)} ${item.sealed}`;
       const found = this.#known.get(id) ?? await this.#read(item);

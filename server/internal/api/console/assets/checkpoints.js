@@ -133,7 +133,7 @@ function listingOf(listing) {
 }
 
 /**
- * An item is a call, a timer or an input. Its position is that of the input, or of the first event of its stream.
+ * An item is a call, a timer or an input. Its position is that of the input, or of a record of its stream.
  * @param {Record<string, unknown>} item
  */
 function itemOf(item) {

@@ -192,10 +192,11 @@ function quote(word) {
  * @param {string} kind
  * @param {{ stream?: string, key: string }} effect
  */
-export function effectCommands(instance, kind, { stream = 'STREAM', key }) {
+export function effectCommands(instance, kind, { stream, key }) {
   const actions = kind === 'timer' ? [['timers', 'move', '--to', '+1h'], ['timers', 'cancel']]
     : [['calls', 'retry'], ['calls', 'give-up']];
-  return actions.map((words) => commandOf(instance, ...words, '--stream', stream, '--key', key, '--reason', 'TEXT'));
+  const choice = [...(stream ? ['--stream', stream] : []), '--key', key];
+  return actions.map((words) => commandOf(instance, ...words, ...choice, '--reason', 'TEXT'));
 }
 
 /**

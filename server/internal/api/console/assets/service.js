@@ -171,7 +171,7 @@ function entryOf(service, row, now) {
   const time = row.at > 0 ? clockTime(new Date(row.at).toISOString()) : '';
   const input = row.ofStream ? 'response, timer or backfill' : row.type || 'record';
   const place = row.ofStream ? '' : `${shorten(row.topic, 60)} / ${row.partition} / ${count(row.offset)}`;
-  const cause = row.sealed ? reasonOf(row) : '';
+  const cause = row.sealed || row.state === 'failing' ? reasonOf(row) : '';
   switch (row.kind) {
     case 'parked':
     case 'rejected': {

@@ -69,7 +69,7 @@ export function itemsOf(service, kind) {
   const inputs = hasInputs ? service.checkpoints.flatMap((c) => c.parked).map((p) => ({ ...unlisted(p), kind })) : [];
   // Several instances may list the same input, and one that has a listing knows more about it.
   const all = [...items, ...inputs].sort((a, b) => Number(a.isUnlisted) - Number(b.isUnlisted));
-  const same = Map.groupBy(all, (item) => `${positionOf(item)} ${item.key} ${item.ofStream && item.at}`);
+  const same = Map.groupBy(all, (item) => `${positionOf(item)} ${item.key} ${item.topic ? '' : item.at}`);
   return [...same.values()].flatMap((group) => group.slice(0, 1));
 }
 

@@ -250,10 +250,9 @@ function rejections(service, steps, troubles) {
   return troubles.filter((trouble) => trouble.kind === 'rejected').flatMap((trouble) => {
     const step = steps.find(({ record }) => positionOf(record) === positionOf(trouble));
     if (!step) return [];
-    const stream = steps.filter(({ record }) => record.topic === step.record.topic && record.key === step.record.key);
-    // The stream itself records the refusal of a call, which failedCalls shows.
-    if (trouble.ofStream && stream.some(({ effects }) => effects?.changes.some((c) => c.state === 'refused'))) return [];
-    const input = trouble.ofStream ? `a timer or another input of the stream ${shorten(step.record.key ?? '', 80)}` : step.title;
+    // The record itself has the refusal of a call, which failedCalls shows.
+    if (step.effects?.changes.some((change) => change.state === 'refused')) return [];
+    const input = trouble.ofStream ? `a timer of the stream ${shorten(step.record.key ?? '', 80)}` : step.title;
     return { tone: 'bad', service, headline: `${shorten(service.name, 60)} has rejected ${input}`, detail: reasonOf(trouble) };
   });
 }
