@@ -1,5 +1,5 @@
 // Takes the pictures in docs/images. With a directory as its argument, it instead takes every page
-// there, in both themes and at the width of a phone.
+// there, in both themes and at the width of a phone. Further arguments name the pages to take.
 
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -19,7 +19,7 @@ const looks = {
   dark: { colorScheme: 'dark' },
   phone: { colorScheme: 'light', viewport: { width: 390, height: 800 }, isMobile: true },
 };
-const everything = process.argv[2];
+const [everything, ...chosen] = process.argv.slice(2);
 const directory = everything ?? fileURLToPath(new URL('../../docs/images', import.meta.url));
 mkdirSync(directory, { recursive: true });
 
@@ -149,7 +149,7 @@ try {
   for (const id of ['order-1041', 'order-1042']) await order(id, sku, { Prefer: 'wait=10' });
   if (everything) await disturb(sku);
   const working = work(sku, finished.signal);
-  for (const shot of shots) {
+  for (const shot of shots.filter(({ name }) => chosen.length === 0 || chosen.includes(name))) {
     console.log(shot.name);
     await Promise.all((everything ? /** @type {Look[]} */ (Object.keys(looks)) : (shot.published ?? [])).map((look) => take(shot, look)));
   }
