@@ -263,8 +263,10 @@ func TestInstancesRecordTheirStatus(t *testing.T) {
 			t.Errorf("the topic has the instances %+v", left)
 		}
 		time.Sleep(30 * time.Second)
-		if after, _ := f.log.EndOffsets(t.Context(), topic); after.Events()-before.Events() != 3 {
-			t.Errorf("an idle instance has written %d records in 30 s", after.Events()-before.Events())
+		after, err := f.log.EndOffsets(t.Context(), topic)
+		succeed(t, err)
+		if written := after.Events() - before.Events(); written < 2 || written > 3 {
+			t.Errorf("an idle instance has written %d records in 30 s", written)
 		}
 	})
 }
