@@ -146,7 +146,7 @@ test('an order lists its articles, and a shortage is explained', async (t) => {
 test('each service shows its lag, and each button rebuilds its service', async (t) => {
   const tab = await open(t, { origin });
   await tab.page.goto('./');
-  const services = ['order', 'payment', 'inventory', 'shipping', 'query'];
+  const services = ['order', 'payment', 'inventory', 'shipping', 'query', 'notification'];
   for (const service of services) await tab.waitFor(tab.row(new RegExp(`^${service}`)).getByText('0 events'));
   assert.equal(await tab.page.getByRole('button', { name: 'Rebuild' }).count(), services.length);
   for (const service of services) {
