@@ -39,7 +39,8 @@ type Job struct {
 	Key     []byte // nil for none
 	Value   []byte
 	Headers []Header
-	// Delay is how long the job waits in queues with share.delays.enable, which new queues have.
+	// Delay is how long the job waits in queues with share.delays.enable, which new queues have. It must not
+	// exceed the topic's retention.ms, so send later jobs to a separate topic.
 	Delay time.Duration
 	// ID is what the handler gets from Message.ID. The cluster stores a job again if you send it again,
 	// and the handler can recognize it by this. Default: a random one.

@@ -91,6 +91,12 @@ func (r *Record) setOutcome(wire *kgo.Record, err error) error {
 	if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
 		err = fmt.Errorf("the topic is closed while it is being copied, or the record breaks a rule of its event store: %w", err)
 	}
+	if errors.Is(err, kerr.InvalidRecord) {
+		if _, isDelayed := r.Header(dueHeader); isDelayed {
+			err = fmt.Errorf("a delay must be a valid time within the topic's retention.ms; "+
+				"send later jobs to a separate topic with a longer retention: %w", err)
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("produce to %s: %w", r.Topic, err)
 	}

@@ -132,7 +132,7 @@ func (w *worker) forget(results []result) {
 	}
 }
 
-// rejectsRetryTime reports whether the cluster may have rejected outcomes because a record would expire before its retry.
+// rejectsRetryTime reports whether the cluster may have rejected outcomes because a retry lies beyond the retention.
 func rejectsRetryTime(o Outcomes, err error) bool {
 	rejection, ok := errors.AsType[*StatusError](err)
 	return ok && rejection.Status == http.StatusBadRequest && len(o.RetryAfter) > 0

@@ -358,7 +358,7 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 		}
 		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {
 			err = command.WithHint(err, "deliver-at must be a time of RFC 3339 or milliseconds since 1970, within the topic's retention.ms; "+
-				"to learn which queue requires that, send the record over HTTP")
+				"send later jobs to a separate topic with a longer retention")
 		} else if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
 			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator and --key")
 		}

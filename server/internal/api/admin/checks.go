@@ -46,6 +46,8 @@ func (o *observations) checks() []check {
 	return append(all,
 		check{"too-few-nodes", Degraded, o.findDemandingTopics},
 		check{"retention-paused", Degraded, o.findPausedRetention},
+		// The status stays, because scripts wait for it between restarts, and a delay may last for months.
+		check{"delays-hold-records", Healthy, o.findDelayedHolds},
 		// The cluster works as well as before, and the leaders return by themselves.
 		check{"leaders-away", Healthy, o.findLeaderOutsideRacks},
 		// The status stays, because scripts wait for it between restarts, and some sites have only two racks.
@@ -210,6 +212,16 @@ func (o *observations) findDemandingTopics() (summary, nextStep string) {
 
 func (o *observations) findPausedRetention() (summary, nextStep string) {
 	return when(o.retentionPaused, "Retention is paused, so no records expire."), "Run 'stela cluster config set log.retention.paused=false'."
+}
+
+func (o *observations) findDelayedHolds() (summary, nextStep string) {
+	for _, n := range o.nodes {
+		if n.HeldRecords != n.OverdueRecords {
+			return o.describeReadiness() + ", but retention waits for delayed jobs of " + n.HeldRecords + ".",
+				"Send those jobs to a separate topic and cancel them here, or raise the topic's retention."
+		}
+	}
+	return "", ""
 }
 
 func (o *observations) findUncheckedBucket() (summary, nextStep string) {

@@ -16,14 +16,17 @@ func TestOnlyDueJobsDegradeTheCluster(t *testing.T) {
 				n.createTopic("jobs", 1, configs)
 				n.call(201, "PUT", queuePath, `{"topics":["jobs"]}`)
 				send := func(delay time.Duration) {
-					n.call(201, "POST", "/v1/topics/jobs/records", `{"key":"k",`+jobLine(0, delay)[1:], "Content-Type", "application/jsonl")
+					imported := `{"key":"k","partition":0,"offset":0,` + jobLine(0, delay)[1:]
+					n.call(201, "POST", "/v1/topics/jobs/records", imported, "Content-Type", "application/jsonl")
 					if hasWorker && delay > 0 {
 						n.says(`"messages":[]`, 200, "POST", receivePath, "")
 					}
 				}
 				check := func(when string, wait time.Duration, want bool) {
 					time.Sleep(wait)
-					if text := n.call(200, "GET", "/v1/cluster/health", ""); strings.Contains(text, "beyond their retention") != want {
+					text := n.call(200, "GET", "/v1/cluster/health", "")
+					isNamed := strings.Contains(text, `queue \"q\" in topic jobs`)
+					if !isNamed || strings.Contains(text, `"status":"degraded"`) != want {
 						n.t.Errorf("%s, worker %t, %s: %.300s", name, hasWorker, when, text)
 					}
 				}

@@ -22,7 +22,7 @@ func TestErrorsAndRetryTimesOverHTTP(t *testing.T) {
 		for body, want := range map[string]string{
 			`{"accept":[@],"errors":{@:"x"}}`: "errors may name only", `{"reject":[@],"retryAfter":{@:"1s"}}`: "only those in release or return",
 			`{"release":[@],"errors":{"other":"x"}}`: "errors may name only", `{"release":[@],"retryAfter":{@:"soon"}}`: "give a duration",
-			`{"release":[@],"retryAfter":{@:"-5s"}}`: "give a duration", `{"release":[@],"retryAfter":{@:"30d"}}`: "raise retention.ms",
+			`{"release":[@],"retryAfter":{@:"-5s"}}`: "give a duration", `{"release":[@],"retryAfter":{@:"30d"}}`: "a longer retention.ms",
 		} {
 			n.says(want, 400, "POST", acknowledgePath, strings.ReplaceAll(body, "@", receipt))
 		}

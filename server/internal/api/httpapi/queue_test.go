@@ -62,7 +62,7 @@ func TestWrongRequestsToQueues(t *testing.T) {
 
 		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{`+noLetters+`,`+noHold+`}}`)
 		const delayed = "/v1/topics/jobs/records?header=deliver-at="
-		n.says("raise retention.ms", 422, "POST", delayed+time.Now().Add(2*time.Hour).UTC().Format(time.RFC3339), "a")
+		n.says("a longer retention.ms", 422, "POST", delayed+time.Now().Add(2*time.Hour).UTC().Format(time.RFC3339), "a")
 		n.says("use a time like", 422, "POST", delayed+"5m", "a")
 		for _, query := range []string{"?limit=0", "?limit=1001", "?wait=9", "?max=1"} {
 			n.call(400, "POST", receivePath+query, "")

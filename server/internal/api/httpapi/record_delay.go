@@ -25,10 +25,10 @@ func (h *recordWriteHandler) checkDelay(r *httpserver.Request, topic *meta.Topic
 	if !required || topic.Options.Delays {
 		return nil
 	}
-	ignoring, obeyed, held := "", false, false
+	ignoring, obeyed := "", false
 	for g := range h.broker.View().Groups() {
 		if g.Options.Delays && g.Consumes(topic.ID) {
-			obeyed, held = true, held || g.Options.HoldsRetention
+			obeyed = true
 		} else if g.Restricts(topic.ID) {
 			ignoring = g.Name
 		}
@@ -38,12 +38,9 @@ func (h *recordWriteHandler) checkDelay(r *httpserver.Request, topic *meta.Topic
 			"no queue of topic %s has delays; enable them for %s with 'stela queue alter QUEUE --delays'",
 			topic.Name, h.queues.NameFor(h.guard.callerOf(r), ignoring, topic))
 	}
-	if held || !topic.Options.Delete || topic.Options.EventStore {
-		return nil
-	}
-	now := h.broker.Now().UnixMilli()
+	now, limit := h.broker.Now().UnixMilli(), topic.Options.MaxDelayMs()
 	for i, job := range records {
-		if err := delivery.CheckDelay(job.Content(), now, now, topic.Options.RetentionMs); err != nil {
+		if err := delivery.CheckDelay(job.Content(), now, now, limit); err != nil {
 			return newProblem(fasthttp.StatusUnprocessableEntity, "delay-ignored", "the job would not be delivered at its time",
 				"record %d: %v", i+1, err)
 		}

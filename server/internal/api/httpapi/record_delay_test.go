@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestDelayBeyondRetentionBeforeAnyQueue(t *testing.T) {
+func TestDelayBeyondRetention(t *testing.T) {
 	withNode(t, func(n *node) {
 		send := func(status int, delay time.Duration) {
 			job := fmt.Sprintf(`{"value":"a","headers":[{"name":"deliver-at","value":"%d"}]}`, time.Now().Add(delay).UnixMilli())
@@ -16,8 +16,13 @@ func TestDelayBeyondRetentionBeforeAnyQueue(t *testing.T) {
 		send(201, time.Hour)
 		send(422, 48*time.Hour)
 		n.call(201, "PUT", queuePath, `{"topics":["jobs"]}`)
-		send(201, 48*time.Hour)
-		n.says(`"backlog":2`, 200, "GET", queuePath, "")
+		send(422, 48*time.Hour)
+		send(201, 24*time.Hour)
+		const records = "/v1/topics/jobs/records"
+		n.says("separate topic", 422, "POST", records, jobLine(0, 48*time.Hour), "Content-Type", "application/jsonl")
+		downloaded := `{"partition":0,"offset":7,` + jobLine(0, 48*time.Hour)[1:]
+		n.call(201, "POST", records, downloaded, "Content-Type", "application/jsonl")
+		n.says(`"backlog":3`, 200, "GET", queuePath, "")
 	})
 }
 

@@ -136,11 +136,13 @@ func (h *recordWriteHandler) writeMissing(ctx context.Context, u *upload, seen m
 		return []error{err}
 	}
 	failures := make([]error, len(writes))
+	isNew := func(i int) bool { return !u.records[i].IsCopy() }
 	var wait sync.WaitGroup
 	for i, w := range writes {
 		if offset, ok := seen[w.partition.Number()]; ok {
 			w.seen = &offset
 		}
+		w.areCopies = !u.topic.Options.EventStore && !slices.ContainsFunc(w.records, isNew)
 		wait.Go(func() { failures[i] = w.run(ctx, h.broker, u) })
 	}
 	wait.Wait()
@@ -201,6 +203,7 @@ type partitionWrite struct {
 	batches   []*record.Builder
 	records   []int          // their indexes in the request
 	seen      *record.Offset // the condition of the next batch if they are copies, or nil
+	areCopies bool           // They are downloaded lines without such a condition, so their delays are not new.
 }
 
 // planWrites divides records among partitions. It rejects all of them if one cannot be written.
@@ -266,6 +269,9 @@ func (w *partitionWrite) run(ctx context.Context, b *broker.Broker, u *upload) e
 	stored, left, next := u.stored, w.records, record.Offset(0)
 	for _, batch := range w.batches {
 		batch.Copy = w.seen
+		if w.areCopies {
+			batch.Copy = new(record.Anywhere)
+		}
 		first, err := b.Append(ctx, w.partition, batch)
 		if err != nil {
 			return err

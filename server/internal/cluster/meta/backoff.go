@@ -31,7 +31,16 @@ func (o *GroupOptions) totalBackoff() (total time.Duration) {
 
 // Expires reports whether a topic removes old records that the queue has not settled.
 func (o *GroupOptions) Expires(t *TopicOptions) bool {
-	return !o.HoldsRetention && t.Delete && !t.EventStore && t.RetentionMs >= 0
+	return !o.HoldsRetention && t.MaxDelayMs() >= 0
+}
+
+// MaxDelayMs returns the longest delay of a topic's jobs, or -1 if its records do not expire by time. A job that
+// waits longer either expires, or keeps all later records of its partition beyond their retention.
+func (o *TopicOptions) MaxDelayMs() int64 {
+	if !o.Delete || o.EventStore {
+		return -1
+	}
+	return max(o.RetentionMs, -1)
 }
 
 // outlastsRetention reports whether a record that always fails expires before its last delivery.

@@ -40,17 +40,22 @@ func (t *partitionTable) wake(id record.Partition) {
 	}
 }
 
-// checkDelay checks the header deliver-at of a record with the producer's timestamp.
-func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time) error {
+// delaySlackMs allows for rounding and for the producer's clock, so that a delay may equal the retention.
+const delaySlackMs = 1000
+
+// checkDelay checks the header deliver-at of a batch's record with the producer's timestamp.
+func (p *Partition) checkDelay(batch record.Batch, r *record.Record, timestamp int64, now time.Time) error {
 	options := &p.topic.Options
-	retention := options.RetentionMs
-	if !options.Delete || options.EventStore || !options.DelaysExpire {
-		retention = -1
+	from, limit := now.UnixMilli(), options.MaxDelayMs()
+	switch _, isCopy := batch.Copy(); {
+	case !options.DelaysExpire && isCopy: // An import or a redrive must not lose a job that the queues would keep.
+		limit = -1
+	case !options.DelaysExpire:
+		from += delaySlackMs
+	case !options.LogAppendTime && timestamp >= 0: // The record expires by its own time.
+		from = min(from, timestamp)
 	}
-	if options.LogAppendTime || timestamp < 0 {
-		timestamp = now.UnixMilli()
-	}
-	return delivery.CheckDelay(r, timestamp, now.UnixMilli(), retention)
+	return delivery.CheckDelay(r, from, now.UnixMilli(), limit)
 }
 
 // scanLocal implements cleaner.Config.ScanLocal.

@@ -71,7 +71,7 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 			continue
 		}
 		if options.Delays && !options.Closed {
-			if err := p.checkDelay(r, base+r.TimestampDelta, now); err != nil {
+			if err := p.checkDelay(batch, r, base+r.TimestampDelta, now); err != nil {
 				rejected = rejected.Merge(apierr.RejectRecord(i, err.Error(), apierr.ErrInvalidRecord))
 				continue
 			}

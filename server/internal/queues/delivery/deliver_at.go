@@ -14,6 +14,9 @@ const DeliverAtHeader = "deliver-at"
 // BadDelay begins the text of each error about that header.
 const BadDelay = "header " + DeliverAtHeader + " is"
 
+// LongDelayAdvice is the next step in each error about a delay that outlasts the retention.
+const LongDelayAdvice = "shorten the delay, or send such jobs to a separate topic with a longer retention.ms"
+
 // minDate is a time in 1973. A smaller number is more likely to be seconds or a duration.
 const minDate = 1e11
 
@@ -47,15 +50,15 @@ func DeliverAt(r *record.Record) (int64, error) {
 	return date.Add(time.Millisecond - 1).UnixMilli(), nil
 }
 
-// CheckDelay returns an error if a record's header is malformed or absurdly late, or if retention would
-// remove the record before it is due. A negative retention is unlimited.
-func CheckDelay(r *record.Record, timestamp, now, retentionMs int64) error {
+// CheckDelay returns an error if a record's header is malformed or absurdly late, or if a retention that
+// begins at from ends before the record is due. A negative retention is unlimited.
+func CheckDelay(r *record.Record, from, now, retentionMs int64) error {
 	due, err := DeliverAt(r)
 	if due > now+MaxDelay {
 		return fmt.Errorf("%s more than ten years away; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", BadDelay)
 	}
-	if err == nil && retentionMs >= 0 && due > timestamp && due-timestamp >= retentionMs {
-		return fmt.Errorf("%s later than the topic keeps the record; shorten the delay or raise retention.ms (%d)", BadDelay, retentionMs)
+	if err == nil && retentionMs >= 0 && due > from && due-from >= retentionMs {
+		return fmt.Errorf("%s later than the topic keeps records (%d ms); %s", BadDelay, retentionMs, LongDelayAdvice)
 	}
 	return err
 }

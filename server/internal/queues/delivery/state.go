@@ -160,5 +160,10 @@ func (st *State) Status(end record.Offset) Status {
 	if len(st.spans) > 0 {
 		status.Oldest = st.spans[0].first
 	}
+	for _, s := range st.spans {
+		if s.phase == blocked && s.due > st.now.Date { // It waits for its time as well as for its key.
+			status.Delayed += int64(s.size())
+		}
+	}
 	return status
 }

@@ -20,9 +20,17 @@ const maxLetterHeaderBytes = 64 << 10
 // isLarge reports whether a copy of a record may not fit into a call between nodes.
 func isLarge(e *subscription.Event) bool { return sizeOf(e) > rpc.MaxBytes-maxLetterHeaderBytes }
 
+// newCopyBuilder returns a builder for dead letters or their records. The mark of a copy tells the
+// leader that they are no new jobs, so it accepts their delays, and lets letters use the disks' reserve.
+func newCopyBuilder() *record.Builder {
+	builder := record.NewBuilder()
+	builder.Copy = new(record.Anywhere)
+	return builder
+}
+
 // appendCopy appends a record with other headers of a dead letter.
 func (s *Service) appendCopy(ctx context.Context, target *broker.Partition, e *subscription.Event, headers []record.Header) error {
-	builder := record.NewBuilder()
+	builder := newCopyBuilder()
 	builder.Add(s.broker.Now().UnixMilli(), e.Key, e.Value, append(withoutLetterHeaders(e.Headers), headers...))
 	if builder.Bytes() > target.MaxBatchBytes() {
 		return fmt.Errorf("a record of %d bytes exceeds max.message.bytes: %w", builder.Bytes(), apierr.ErrMessageTooLarge)

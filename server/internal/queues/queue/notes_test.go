@@ -11,17 +11,19 @@ import (
 )
 
 func TestWhichNotesAreInvalid(t *testing.T) {
-	topic := &meta.TopicOptions{Delete: true, RetentionMs: time.Hour.Milliseconds()}
+	expiring := &meta.TopicOptions{Delete: true, RetentionMs: time.Hour.Milliseconds()}
+	endless := &meta.TopicOptions{Delete: true, RetentionMs: -1}
 	for name, c := range map[string]struct {
-		note  delivery.Note
-		holds bool
+		delay time.Duration
+		topic *meta.TopicOptions
 		want  error
 	}{
-		"beyond retention":      {note: delivery.Note{Delay: 2 * time.Hour}, want: apierr.ErrInvalidRequest},
-		"beyond held retention": {note: delivery.Note{Delay: 2 * time.Hour}, holds: true},
-		"in a century":          {note: delivery.Note{Delay: 100 * 365 * 24 * time.Hour}, holds: true, want: apierr.ErrInvalidRequest},
+		"within retention":  {time.Hour, expiring, nil},
+		"beyond retention":  {2 * time.Hour, expiring, apierr.ErrInvalidRequest},
+		"without retention": {2 * time.Hour, endless, nil},
+		"in a century":      {100 * 365 * 24 * time.Hour, endless, apierr.ErrInvalidRequest},
 	} {
-		if err := checkNote(&c.note, &meta.GroupOptions{HoldsRetention: c.holds}, topic); !errors.Is(err, c.want) {
+		if err := checkNote(&delivery.Note{Delay: c.delay}, c.topic); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}

@@ -76,7 +76,7 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
 			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, apierr.ErrInvalidRequest)
 		}
-		if err := checkNote(&acks[i].Note, &g.Options, &topic.Options); err != nil {
+		if err := checkNote(&acks[i].Note, &topic.Options); err != nil {
 			return err
 		}
 	}
@@ -131,14 +131,14 @@ func (s *Service) checkAges(ctx context.Context, acks []Acknowledgement, retenti
 const maxReasonBytes = 1000
 
 // checkNote returns an error if the queue cannot do what a note asks for. It shortens the reason.
-func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptions) error {
+func checkNote(note *delivery.Note, o *meta.TopicOptions) error {
 	switch {
 	case *note == delivery.Note{}:
 	case note.Delay.Milliseconds() > delivery.MaxDelay:
 		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", apierr.ErrInvalidRequest)
-	case queue.Expires(o) && note.Delay.Milliseconds() > o.RetentionMs:
-		return fmt.Errorf("a retry after %v is later than the topic keeps the record; shorten the delay or raise retention.ms (%d): %w",
-			note.Delay, o.RetentionMs, apierr.ErrInvalidRequest)
+	case o.MaxDelayMs() >= 0 && note.Delay.Milliseconds() > o.MaxDelayMs():
+		return fmt.Errorf("a retry after %v is later than the topic keeps records (%d ms); %s: %w",
+			note.Delay, o.RetentionMs, delivery.LongDelayAdvice, apierr.ErrInvalidRequest)
 	}
 	note.Reason = strings.ToValidUTF8(note.Reason[:min(len(note.Reason), maxReasonBytes)], "")
 	return nil

@@ -100,7 +100,6 @@ func TestMessagesOfTransactionsAreMarked(t *testing.T) {
 
 func TestRetryTimeCountsTheRecordsAge(t *testing.T) {
 	withQueue(t, 1, []string{noHold}, func(f *fixture) {
-		const day = 24 * time.Hour // The topic keeps records for seven.
 		for _, age := range []time.Duration{day, 4 * day, 6 * day} {
 			f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Value: []byte("a"), Time: time.Now().Add(-age)}))
 			held := f.expect("a")
