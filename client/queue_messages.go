@@ -55,8 +55,9 @@ func (q *Queue) Peek(ctx context.Context, topic string, partition int32, offset 
 	return messages, nil
 }
 
-// Cancel settles a waiting message without delivering it. In the dead-letter topic, it keeps a letter
-// from being redriven. The topic keeps the record, and other queues still deliver it.
+// Cancel settles a waiting message without delivering it, or a dying one without waiting for its dead letter.
+// In the dead-letter topic, it keeps a letter from being redriven. The topic keeps the record, and other
+// queues still deliver it.
 func (q *Queue) Cancel(ctx context.Context, topic string, partition int32, offset int64) error {
 	target := fmt.Sprintf("%s/messages/%d/%d", q.topicPath(topic), partition, offset)
 	if _, err := q.client.callQueue(ctx, http.MethodDelete, target, nil, nil); err != nil {

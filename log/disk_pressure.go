@@ -36,16 +36,34 @@ func (l *Log) Pressure() Pressure {
 
 // takesCopies reports whether a full disk has more than a quarter of a segment to lend. Moving
 // records takes room before it makes room, so without a loan dead records would stay for good.
-func (l *Log) takesCopies() bool {
-	size := l.config.SegmentBytes
-	l.writer.mu.Lock()
-	_, offset := segment.SplitPosition(l.writer.end)
-	fits := !l.writer.mustRoll && size-offset > size/4
-	l.writer.mu.Unlock()
-	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
-	if fits || err != nil || l.writer.preparer.err() != nil {
-		return fits
+func (l *Log) takesCopies() bool { return l.reserveRoom() > l.config.SegmentBytes/4 }
+
+// LendableBytes returns the size of the largest dead letters that a full disk takes at once. They may
+// go deeper into the reserve than moved records, which would otherwise leave them nothing.
+func (l *Log) LendableBytes() int64 {
+	room := l.reserveRoom()
+	if _, free := l.DiskSize(); l.config.NoReserve && free >= 0 { // The segment has no space of its own.
+		room = min(room, free)
 	}
-	// Starting the prepared segment allocates another one if it fits, and the index needs room too.
-	return usage.AvailBytes < uint64(size) || usage.AvailBytes-uint64(size) >= l.config.reservedBytes(usage)/8
+	return max(0, room-l.config.SegmentBytes/8)
+}
+
+// reserveRoom returns how many bytes a full disk takes in one piece: a whole segment if the prepared
+// one may be started, and otherwise the rest of the active one.
+func (l *Log) reserveRoom() int64 {
+	size := l.config.SegmentBytes
+	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
+	if err == nil && l.writer.preparer.err() == nil {
+		// Starting the prepared segment allocates another one if it fits, and the index needs room too.
+		if usage.AvailBytes < uint64(size) || usage.AvailBytes-uint64(size) >= l.config.reservedBytes(usage)/8 {
+			return size
+		}
+	}
+	l.writer.mu.Lock()
+	defer l.writer.mu.Unlock()
+	if l.writer.mustRoll {
+		return 0
+	}
+	_, offset := segment.SplitPosition(l.writer.end)
+	return size - offset
 }

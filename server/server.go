@@ -323,6 +323,8 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		Replication: s.replication, Metadata: s.broker.Metadata(), Logger: s.logger,
 	})
 	s.addCloser("membership", s.membership.Close)
+	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})
+	s.addCloser("queues", s.queues.Close)
 	s.admin = admin.New(admin.Config{
 		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
 		Setup: s.replication.Discovery(), Heartbeat: s.replication.HeartbeatTimeout(),
@@ -332,9 +334,8 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			return stats.Age, stats.Problem, stats.Doubt
 		},
 		BackupSettings: backup.AskSettings, TierLocation: blob.Canonical(s.config.Tier.Location), Certificate: s.firstToExpire,
+		StuckQueues: s.queues.StuckQueues,
 	})
-	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})
-	s.addCloser("queues", s.queues.Close)
 	if err := s.openBackup(tiering.Store); err != nil {
 		return err
 	}

@@ -63,6 +63,8 @@ const (
 	CallDiskSpace uint8 = 24
 	// CallDiskPressure asks how urgently a node needs the space of dead records (server/internal/disk/diskspace).
 	CallDiskPressure uint8 = 58
+	// CallDiskLoan asks how many bytes of its reserve a node can lend to dead letters (server/internal/disk/diskspace).
+	CallDiskLoan uint8 = 59
 	// CallTierProbe asks whether a node can read a byte of an object in its tier.
 	CallTierProbe uint8 = 70
 	// CallTierSnapshot makes a node's newest snapshot of a shard cover an entry.

@@ -43,6 +43,7 @@ var released = map[string]int64{
 	"CallClock":               20,
 	"CallDiskSpace":           24,
 	"CallDiskPressure":        58,
+	"CallDiskLoan":            59,
 	"CallTierProbe":           70,
 	"CallTierSnapshot":        71,
 	"CallTierEndGrace":        72,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -145,12 +146,16 @@ func (q *cleanedQueue) check(ctx context.Context, w *Workload) error {
 		dead = append(dead, header(letter, "__dlq.errors.offset"))
 	}
 	slices.Sort(dead)
-	switch dead = slices.Compact(dead); {
+	dead = slices.Compact(dead)
+	// A job that was cancelled while it was dying counts as failed, and may or may not have a letter.
+	maps.DeleteFunc(q.cancelled, func(offset int64, _ bool) bool { return slices.Contains(dead, fmt.Sprint(offset)) })
+	withoutLetter := s.Failed - int64(len(dead))
+	switch {
 	case s.Accepted+s.Failed+s.Cancelled+s.Expired+s.Removed != jobs:
 		return fmt.Errorf("LOST: queue %s got %d jobs, but counts %+v", q.name, jobs, s.QueueCounts)
 	case q.holds && s.Expired+s.Removed > 0:
 		return fmt.Errorf("LOST: queue %s holds back retention, but counts %+v", q.name, s.QueueCounts)
-	case s.Failed != int64(len(dead)) || !explains(q.accepted, s.Accepted) || !explains(q.cancelled, s.Cancelled):
+	case withoutLetter < 0 || !explains(q.accepted, s.Accepted) || !explains(q.cancelled, s.Cancelled+withoutLetter):
 		return fmt.Errorf("queue %s counts %+v, but has %d dead jobs, and the clients accepted %v and cancelled %v", q.name, s.QueueCounts, len(dead), q.accepted, q.cancelled)
 	}
 	return nil

@@ -42,8 +42,8 @@ func newQueueCancel(g *cli.Globals) *cobra.Command {
 		Long: `Cancel a waiting message, so that the queue does not deliver it, or discard a dead
 letter, so that no redrive returns it. 'stela queue peek' shows the IDs.
 
-A message that a worker has cannot be cancelled. The topic keeps the record, and
-other queues still deliver it.`,
+A dying message then needs no dead letter. A message that a worker has cannot be
+cancelled. The topic keeps the record, and other queues still deliver it.`,
 		Example: "  stela queue cancel mailer mail/0/42\n  stela queue cancel mailer dlq.mail/0/7",
 		Args:    cobra.ExactArgs(2),
 	}, func(ctx context.Context, args []string) error {

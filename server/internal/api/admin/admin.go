@@ -40,6 +40,8 @@ type Config struct {
 	TierLocation   string // as blob.Canonical spells it; "" without a tier
 	// Certificate returns the first certificate of the node's chain to expire, or nil without TLS.
 	Certificate func() *x509.Certificate
+	// StuckQueues returns the queues that cannot store their dead letters in the partitions that the node leads.
+	StuckQueues func() []string
 }
 
 // An Admin serves operators.

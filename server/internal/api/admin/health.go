@@ -151,6 +151,9 @@ var nodeChecks = []struct {
 		isBackedUp := slices.ContainsFunc(o.nodes, func(r Report) bool { return r.BackupAge > 0 })
 		return when(isBackedUp && n.State == NodeReady && n.BackupAge <= 0, "could not take the backup over")
 	}, "Start it with the same --backup as the others."},
+	{"dead-letters-stuck", func(n *Report, _ *observations) string {
+		return when(n.StuckQueues != "", "cannot store the dead letters of "+n.StuckQueues)
+	}, "'stela queue describe' names the cause. The failed jobs wait until you remove it, or cancel them."},
 	{"queue-holds-records", func(n *Report, _ *observations) string {
 		return when(n.OverdueRecords != "", "keeps records beyond their retention for "+n.OverdueRecords)
 	}, "Start or add workers before the disks fill up, or delete a queue that is not needed."},

@@ -52,6 +52,7 @@ type Report struct {
 	TierUnchecked        string
 	HeldRecords          string // which queues keep records beyond their retention
 	OverdueRecords       string // those of them that do not merely wait for delayed jobs
+	StuckQueues          string // which queues cannot store their dead letters
 	metrics.Traffic
 
 	distances   distances
@@ -75,6 +76,7 @@ type Report struct {
 //	          the tier's location unless the cluster has claimed one, the distances
 //	          the state of its certificate
 //	          the queues that keep records beyond their retention, those with overdue jobs; releases before 0.8 omit them
+//	          the queues that cannot store their dead letters; releases before 0.9 omit them
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -117,6 +119,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
 	report.unclaimedTier, report.distances = readText(r), readDistances(r)
 	report.certificate, report.HeldRecords, report.OverdueRecords = readCertificateState(r), readText(r), readText(r)
+	report.StuckQueues = readText(r)
 	if report.BackupAge > 0 {
 		location, retention := a.config.BackupSettings(ctx, a.config.Transport, node)
 		report.backupLocation, report.backupRetention = location, when(retention > 0, retention.String())
@@ -165,14 +168,18 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 			overdue = append(overdue, name)
 		}
 	}
-	writeTexts(w, listHolds(held), listHolds(overdue))
+	var stuck []string
+	for _, name := range a.config.StuckQueues() {
+		stuck = append(stuck, fmt.Sprintf("queue %q", name))
+	}
+	writeTexts(w, listQueues(held), listQueues(overdue), listQueues(stuck))
 	return nil
 }
 
-// maxNamedHolds keeps a report short when the workers of many queues are down.
-const maxNamedHolds = 5
+// maxNamedQueues keeps a report short when the workers of many queues are down.
+const maxNamedQueues = 5
 
-func listHolds(names []string) string {
-	more := len(names) - maxNamedHolds
-	return strings.Join(names[:min(len(names), maxNamedHolds)], ", ") + when(more > 0, fmt.Sprintf(" and %d more", more))
+func listQueues(names []string) string {
+	more := len(names) - maxNamedQueues
+	return strings.Join(names[:min(len(names), maxNamedQueues)], ", ") + when(more > 0, fmt.Sprintf(" and %d more", more))
 }

@@ -66,6 +66,7 @@ func TestDeclarationReplacesASponsorWithoutRights(t *testing.T) {
 		n.revoke(acl("former", "dlq.q", kadm.OpCreate))
 		n.failJob()
 		n.contains(n.declareAndDescribe(n.worker), `"deadLetters":0`, "User:former may not Create")
+		n.contains(n.as(n.admin, 200, "GET", "/v1/cluster/health", ""), "degraded", `the dead letters of queue \"q\"`)
 		n.contains(n.declareAndDescribe(former), `"deadLetters":0`)
 
 		// The letters must not show the former sponsor what the ACLs now hide from that user.
@@ -73,6 +74,7 @@ func TestDeclarationReplacesASponsorWithoutRights(t *testing.T) {
 		n.contains(n.declareAndDescribe(next), `"deadLetters":0`)
 		n.revoke(acl("former", "dlq.q", kadm.OpRead))
 		n.contains(n.declareAndDescribe(next), `"deadLetters":1`)
+		n.contains(n.as(n.admin, 200, "GET", "/v1/cluster/health", ""), `"status":"healthy"`)
 
 		n.revoke(acl("next", "dlq.q", kadm.OpCreate))
 		n.failJob()

@@ -6,7 +6,8 @@
 // answers that allow less than they need refuse them. A node does not count while it joins, leaves or fills a new disk.
 //
 // When a node counts as full is in log/disk_reserve.go. Offsets that consumers commit are refused as well (submit in
-// server/internal/coordination/coordinator); reading, deleting and all other requests of groups work.
+// server/internal/coordination/coordinator); reading, deleting and all other requests of groups work. Dead letters
+// may borrow from the reserve, because retention waits for them.
 //
 // Promise. Reserve refuses only for a disk that is full, with an error that clients retry; it waits a second at most for
 // each answer. Reserve asks no node while no records come. All methods may be called from any goroutine.
@@ -59,6 +60,8 @@ type Monitor struct {
 	limit     atomic.Int64 // what accepted may grow to before the nodes have answered again
 	granted   atomic.Int64 // how much of that the last answers allowed
 
+	loan chan struct{} // has an element while a write that Borrow has allowed is under way
+
 	mu          sync.Mutex // guards all below
 	nodes       map[int32]nodeSpace
 	fullestNode int32
@@ -74,13 +77,14 @@ type nodeSpace struct {
 
 // New returns a monitor, which answers the other nodes' questions from now on.
 func New(config Config) *Monitor {
-	m := &Monitor{config: config, nodes: map[int32]nodeSpace{}}
+	m := &Monitor{config: config, nodes: map[int32]nodeSpace{}, loan: make(chan struct{}, 1)}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.limit.Store(math.MaxInt64)
 	config.Replication.Handle(kinds.CallDiskSpace, func(context.Context, int32, []byte) ([]byte, error) {
 		return binary.LittleEndian.AppendUint64(nil, uint64(config.Log.AvailableBytes())), nil
 	})
 	config.Replication.Handle(kinds.CallDiskPressure, m.handlePressure)
+	config.Replication.Handle(kinds.CallDiskLoan, m.handleLoan)
 	return m
 }
 

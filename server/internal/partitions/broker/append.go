@@ -115,11 +115,25 @@ func (b *Broker) forwardingSlots(node int32) chan struct{} {
 
 // appendLocal appends the batch in f to a partition that this node leads. The caller keeps f.
 func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame, kind uint8) (record.Offset, error) {
+	// A queue holds back retention until its dead letters are stored, so a full disk must take them.
+	_, isCopy := record.Batch(f.Bytes()).Copy()
+	areLetters, endLoan := isCopy && p.topic.Options.TakesDeadLetters, func() {}
+	if areLetters {
+		var err error
+		endLoan, err = b.diskSpace.Borrow(ctx, b.clock.Now(), len(f.Bytes()))
+		if err != nil {
+			return -1, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+	}
 	f.Retain()
 	outcome := make(chan ProduceResult, 1)
+	receiver := ReceiverFunc(func(r ProduceResult) {
+		endLoan()
+		outcome <- r
+	})
 	b.Produce([]ProduceBatch{{
-		Partition: p, Batch: record.Batch(f.Bytes()), Frame: f, Receiver: ReceiverFunc(func(r ProduceResult) { outcome <- r }),
-		ofRegistry: kind == kinds.CallAppendSchemas,
+		Partition: p, Batch: record.Batch(f.Bytes()), Frame: f, Receiver: receiver,
+		ofRegistry: kind == kinds.CallAppendSchemas, hasSpace: areLetters,
 	}})
 	select {
 	case result := <-outcome:

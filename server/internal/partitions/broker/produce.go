@@ -83,8 +83,10 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, openin
 	if p.state.dropped.Load() {
 		return sequencerItem{}, &apierr.Rejection{Err: apierr.ErrUnknownTopicOrPartition}
 	}
-	if err := p.state.shard.broker.diskSpace.Reserve(now, len(batch.Batch)); err != nil {
-		return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("%w: %w", apierr.ErrStorage, err)}
+	if !batch.hasSpace {
+		if err := p.state.shard.broker.diskSpace.Reserve(now, len(batch.Batch)); err != nil {
+			return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("%w: %w", apierr.ErrStorage, err)}
+		}
 	}
 	if err := p.checkHeader(batch.Batch); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}

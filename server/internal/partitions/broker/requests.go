@@ -41,6 +41,7 @@ type ProduceBatch struct {
 	commands []byte          // are replicated with the batch, if it is accepted
 
 	ofRegistry bool // the built-in schema registry has written it
+	hasSpace   bool // the caller has reserved or borrowed its disk space
 }
 
 // A ProduceReceiver takes the result of a ProduceBatch. A front that has a struct for each result implements it there,

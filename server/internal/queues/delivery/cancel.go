@@ -14,7 +14,7 @@ type Cancellation uint8
 // The results of Cancel.
 const (
 	Cancelled        Cancellation = iota
-	NotWaiting                    // the record is settled or given up, or there is none
+	NotWaiting                    // the record is settled, or there is none
 	InFlight                      // a worker has it
 	TooManyCancelled              // MaxPending cancelled records lie beyond the cursor
 )
@@ -22,14 +22,17 @@ const (
 // cancelledRow is the value of the row for an element of State.ahead.
 const cancelledRow = "\x00"
 
-// Cancel settles a record that waits. A record beyond the cursor is
+// Cancel settles a record that waits for a worker or for its dead letter. A record beyond the cursor is
 // only noted, so the length of the backlog does not matter.
 func (st *State) Cancel(log Log, offset record.Offset) (Cancellation, error) {
 	i, noted := slices.BinarySearch(st.ahead, offset)
 	switch s := st.at(offset); {
 	case s != nil && s.phase == locked:
 		return InFlight, nil
-	case s != nil && s.phase != dead:
+	case s != nil && s.phase == dead: // It has been counted as failed.
+		st.finish(st.clip(s, offset, offset))
+		return Cancelled, nil
+	case s != nil:
 		st.finish(st.clip(s, offset, offset))
 	case offset < st.cursor || noted:
 		return NotWaiting, nil

@@ -88,6 +88,26 @@ func (l *ledger) remove() {
 	}
 }
 
+func TestCancelDuringABurial(t *testing.T) {
+	p := newPartition(t)
+	p.options.DeadLetterTopic = "dlq"
+	p.append(plain(3)...)
+	p.expect(1, 10, Range{0, 2, 1})
+	p.acknowledge(1, 0, 2, Reject)
+	p.use().Dead(10)
+	if result, err := p.use().Cancel(p, 1); result != Cancelled || err != nil {
+		t.Fatal(result, err)
+	}
+	// Its letter is stored all the same, and a redrive returns the record before the burial ends.
+	p.use().Revive(p, 1)
+	p.expect(1, 10, Range{1, 1, 1})
+	p.acknowledge(1, 1, 1, Reject)
+	p.use().Bury(0, 2)
+	if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{1, 1, 1}, Rejected, ""}}) {
+		t.Errorf("%v wait for their letters", got)
+	}
+}
+
 // The offsets that a recovery has lost will belong to other records.
 func TestRepairForgetsLostCancellations(t *testing.T) {
 	p := newPartition(t)

@@ -43,6 +43,7 @@ func (st *State) Dead(records int) (list []Dead) {
 	for s := st.top(dead); s != nil && records > 0; s = st.top(dead) {
 		last := min(s.last, s.first+record.Offset(records)-1)
 		list, records = append(list, Dead{Range{s.first, last, s.deliveries()}, s.cause, s.reason}), records-s.size()
+		s.burying = true
 		taken = append(taken, heap.Pop(&st.heaps[dead]).(*span))
 	}
 	for _, s := range taken {
@@ -51,9 +52,10 @@ func (st *State) Dead(records int) (list []Dead) {
 	return list
 }
 
-// Bury settles records whose dead letters are stored.
+// Bury settles records that Dead has returned, once their dead letters are stored. A record that was
+// cancelled and redriven meanwhile, and has died again, needs another letter.
 func (st *State) Bury(first, last record.Offset) {
-	st.each(first, last, func(s *span) bool { return s.phase == dead }, st.finish)
+	st.each(first, last, func(s *span) bool { return s.burying }, st.finish)
 }
 
 // A Revival is the result of Revive. The numbers are sent between nodes.

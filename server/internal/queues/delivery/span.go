@@ -31,6 +31,7 @@ type span struct {
 	reason      string // the worker's error in the last delivery; "" unless they are dead. It may quote a record that is erased later, so it is not stored
 	suspect     bool   // the last delivery ended without an outcome, so it may have crashed its worker
 	crashed     bool   // a worker has returned them after a crash that any of its jobs may have caused; it is not stored
+	burying     bool   // they are dead, and State.Dead has returned them; it is not stored
 	postponed   bool   // due comes from a worker that returned the records, and not from their headers
 	excuses     uint8  // further deliveries, whose attempts were repeated; at most maxExcuses
 

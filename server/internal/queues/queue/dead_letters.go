@@ -37,6 +37,7 @@ type burial struct {
 // between the last two steps, the letter is stored a second time.
 func (s *Service) runBurials(a *active) {
 	var stored burial
+	defer s.failing.Delete(a)
 	for problem := ""; ; {
 		next, err := s.nextBurial(a, stored, problem)
 		switch {
@@ -50,12 +51,28 @@ func (s *Service) runBurials(a *active) {
 			next.dead, err = s.storeLetters(a.id.Group, next.options, next.source, next.dead)
 			stored = next
 		}
-		if problem = ""; err != nil {
-			if problem = err.Error(); !s.pause() {
-				return
-			}
+		if err == nil {
+			problem = ""
+			s.failing.Delete(a)
+			continue
+		}
+		problem = err.Error()
+		s.failing.Store(a, a.id.Group)
+		if !s.pause() {
+			return
 		}
 	}
+}
+
+// StuckQueues returns the sorted names of the queues whose last attempt to store dead letters has
+// failed, in the partitions that this node leads.
+func (s *Service) StuckQueues() []string {
+	var names []string
+	for _, name := range s.failing.Range {
+		names = append(names, name.(string))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // nextBurial settles the records whose letters are stored, and returns the next ones once their
@@ -132,6 +149,7 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 		switch {
 		case err == nil:
 			return included, nil
+		case errors.Is(err, apierr.ErrStorage) && builder.Count() > 1: // A full disk may have room for fewer.
 		case !isBadRecord(err) || len(copies) == 0:
 			return nil, err
 		case builder.Count() == 1:
@@ -175,7 +193,7 @@ func isBadRecord(err error) bool {
 
 // buildLetters returns a batch of at most so many letters and bytes, and the records that they are for.
 func (s *Service) buildLetters(name string, source *broker.Partition, dead []delivery.Dead, copies map[record.Offset]subscription.Event, most, limit int) (*record.Builder, []delivery.Dead) {
-	builder, now := record.NewBuilder(), s.broker.Now().UnixMilli()
+	builder, now := newCopyBuilder(), s.broker.Now().UnixMilli()
 	for _, d := range dead {
 		for offset := d.First; offset <= d.Last; offset++ {
 			letter := newLetter(name, source, offset, d, copies[offset])

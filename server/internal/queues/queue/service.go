@@ -39,6 +39,7 @@ type Service struct {
 	commits  atomic.Uint64 // numbers the proposals
 	slots    sync.Map      // see callSlots
 	sessions sync.Map      // the open *Session of each Kafka worker
+	failing  sync.Map      // the queue's name for each *active that cannot store its dead letters
 
 	cold coldBacklogs
 

@@ -56,7 +56,7 @@ function columnsOf(page, queue, topic) {
   /** @param {Job} job */
   const actionsOf = (job) => h('div', { class: 'row' },
     areLetters && button('Redrive', () => redriveOne(queue.name, job), 'small'),
-    !['in-flight', 'dying'].includes(job.state) && button(areLetters ? 'Discard' : 'Cancel', () => cancel(queue.name, topic, job), 'small'));
+    job.state !== 'in-flight' && button(areLetters ? 'Discard' : 'Cancel', () => cancel(queue.name, topic, job), 'small'));
   return [
     { title: 'Position', cell: (job) => link('topic', { name: topic, partition: job.partition, at: job.offset, order: 'oldest' }, `${job.partition} / ${count(job.offset)}`) },
     { title: 'Key', minor: true, cell: (job) => h('code', { class: 'job-key' }, previewOf(job, 'key', '')) },
@@ -82,7 +82,8 @@ function cancel(name, topic, job) {
   const action = isLetter ? 'Discard dead letter' : 'Cancel message';
   const { partition, offset } = job;
   const route = path`/topics/${topic}/queues/${name}/messages`;
-  const effect = isLetter ? 'No redrive will return this letter.' : 'This queue will not deliver the message.';
+  const loss = job.state === 'dying' ? 'will not store a dead letter for' : 'will not deliver';
+  const effect = isLetter ? 'No redrive will return this letter.' : `This queue ${loss} the message.`;
   openDialog({
     title: `${action} ${partition} / ${count(offset)}`,
     content: h('p', {}, effect, ' The topic keeps the record.'),

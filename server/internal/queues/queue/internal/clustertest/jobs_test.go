@@ -24,8 +24,8 @@ func (f *fixture) peek(name, want string) {
 func TestCancelWaitingJobs(t *testing.T) {
 	withQueue(t, 3, []string{"share.delays.enable=true", "share.key.order.enable=true"}, func(f *fixture) {
 		cancel := func(offset int64) error { return f.queue.Cancel(f.t.Context(), topic, 0, offset) }
-		beyondRetention := client.DeliverAt(time.Now().AddDate(1, 0, 0))
-		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Key: []byte("a"), Value: []byte("a1"), Headers: []client.Header{beyondRetention}}))
+		tomorrow := client.DeliverAt(time.Now().Add(day))
+		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Key: []byte("a"), Value: []byte("a1"), Headers: []client.Header{tomorrow}}))
 		f.peek(topic, "a1:delayed")
 		f.send("a2", "b")
 		held := f.expect("b")
@@ -83,6 +83,30 @@ func TestListedLettersHaveTheErrorsThatFit(t *testing.T) {
 		letters, err := f.queue.Peek(f.t.Context(), deadTopic, 0, 0, 10)
 		if err != nil || len(letters) != 2 || !strings.HasSuffix(letters[1].Error, ": no paper") {
 			t.Errorf("%+v, %v", letters, err)
+		}
+	})
+}
+
+func TestCancelDyingJobs(t *testing.T) {
+	withQueue(t, 1, []string{"share.key.order.enable=true"}, func(f *fixture) {
+		isNamed := func() bool {
+			_, health := f.GetFrom(1, "/v1/cluster/health")
+			return strings.Contains(health, `cannot store the dead letters of queue \"q\"`)
+		}
+		_, err := f.admin.DeleteTopic(f.t.Context(), deadTopic)
+		f.check(err)
+		f.send("a1", "b", "a2")
+		f.acknowledge(client.Outcomes{Reject: f.expect("a1", "b")})
+		f.status()
+		f.peek(topic, "a1:dying b:dying a2:blocked")
+		if !isNamed() {
+			t.Error("the health does not name the queue")
+		}
+		f.check(f.queue.Cancel(f.t.Context(), topic, 0, 0))
+		f.acknowledge(client.Outcomes{Accept: f.expect("a2")})
+		f.check(f.queue.Cancel(f.t.Context(), topic, 0, 1))
+		if got := f.status().QueueCounts; got != (client.QueueCounts{Accepted: 1, Failed: 2}) || isNamed() {
+			t.Errorf("%+v, or the health still names the queue", got)
 		}
 	})
 }
