@@ -22,6 +22,9 @@ type QueueConfig struct {
 	// RFC 3339, or an age as in "by_duration:PT1H". Default: its share.auto.offset.reset if that is
 	// set, otherwise "earliest".
 	From string
+	// Restart applies that start even if a deleted queue of this name has left a position, at which
+	// the queue would otherwise continue. A worker that sets it may skip or repeat jobs.
+	Restart bool
 	// Configs are set, for example "share.retry.backoff.ms": "1000". Unset are removed.
 	Configs map[string]string
 	Unset   []string
@@ -41,6 +44,7 @@ const keyDeadLetterTopic = "errors.deadletterqueue.topic.name"
 type declaration struct {
 	Topics      []string       `json:"topics"`
 	From        string         `json:"from"`
+	Restart     bool           `json:"restart,omitempty"`
 	Configs     map[string]any `json:"configs"`
 	DeadLetters string         `json:"deadLetters,omitempty"`
 }
@@ -48,7 +52,7 @@ type declaration struct {
 // Declare creates the queue, or adds topics and configs to it. It returns warnings about configs that
 // have no effect or can cost messages.
 func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []string, err error) {
-	request := declaration{config.Topics, config.From, map[string]any{}, config.DeadLetters}
+	request := declaration{config.Topics, config.From, config.Restart, map[string]any{}, config.DeadLetters}
 	if config.DeadLetters == NoDeadLetters {
 		request.DeadLetters, request.Configs[keyDeadLetterTopic] = "", ""
 	}

@@ -45,7 +45,7 @@ func TestCommandsNameTheMessagesThatTheyDiscard(t *testing.T) {
 		{line: "queue create done -t mail"},
 		{line: "queue receive done -n 4"},
 		{line: "queue delete done", want: `deleted\n$`},
-		{line: "queue create done -t mail --from start", want: `continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'`},
+		{line: "queue create done -t mail", want: `continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'`},
 		{line: "queue delete done", want: `deleted\n$`},
 		{line: "topic delete dlq.q mail", want: `dead letters of queue q.*queue q loses up to 4 `},
 	}...)

@@ -7,9 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 func TestQueueReceiveOutcomes(t *testing.T) {
@@ -33,13 +35,30 @@ func TestQueueReceiveOutcomes(t *testing.T) {
 	}...)
 }
 
+func TestQueueReceiveNeedsACountForASocket(t *testing.T) {
+	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader, writer := os.NewFile(uintptr(ends[0]), "reader"), os.NewFile(uintptr(ends[1]), "writer")
+	defer reader.Close()
+	defer writer.Close()
+	var problems strings.Builder
+	cmd := exec.CommandContext(t.Context(), binary(), "queue", "receive", "q", "--http", testport.Address(t))
+	cmd.Env, cmd.Stdout, cmd.Stderr = process.Environment(), writer, &problems
+	err = cmd.Run()
+	if err == nil || !strings.Contains(problems.String(), "give --count") {
+		t.Errorf("%v: %s", err, &problems)
+	}
+}
+
 func TestQueueReceiveTakesOnlyWhatAPipeReads(t *testing.T) {
 	c := startQueueNode(t)
 	runQueueSteps(t, c, queueStep{line: "produce mail", stdin: strings.Repeat("job\n", 50)})
 	for i, test := range []struct {
 		flags string
 		reads int
-	}{{"--exit", 1}, {"-o json", 4}, {"-n 30 --reject", 2}} {
+	}{{"-n all --exit", 1}, {"--count all -o json", 4}, {"-n 30 --reject", 2}} {
 		name := fmt.Sprint("q", i)
 		await := func(inFlight int) {
 			t.Helper()

@@ -66,7 +66,7 @@ func TestQueueLife(t *testing.T) {
 		{line: "queue receive q -n 1 --release", want: `^a\n$`},
 		{line: "queue receive q -n 1 --release -o json", want: `"key":"k","value":"a","headers":{"h":"v"},"deliveries":2}\n$`},
 		{line: "queue receive q -n 1 --reject -f %o=%v", want: `^1=b$`},
-		{line: "queue receive q --exit", want: `^c\n`},
+		{line: "queue receive q -n all --exit", want: `^c\n`},
 	}...)
 	await("queue describe q", `backlog +0\n.*accepted +1\n.*failed +2\n.*dead letters +2 in dlq.q\n.*mail +0 +3 .*count.limit +2\n.*wait as dead letters \(2\)`)
 	runQueueSteps(t, c, []queueStep{
@@ -85,7 +85,7 @@ func TestQueueLife(t *testing.T) {
 		{line: "queue describe q", want: `VALUE\nshare.key.order.enable +true\nshare.record.lock.duration.ms +120000\n`},
 		{line: "queue describe q --all", want: `count.limit +5\n`},
 		{line: "queue alter q --max-backoff 10m", want: `warning: share.retry.backoff.max.ms.* no effect`},
-		{line: "queue receive q", status: 2, want: `has the topics mail, news; choose one with --topic`},
+		{line: "queue receive q -n 1", status: 2, want: `has the topics mail, news; choose one with --topic`},
 		{line: "queue reset q --to end", want: `q +mail +latest\nq +news +latest\n`},
 		{line: "queue delete q other", status: 1, want: `q +deleted\n.*there is no queue "other"; 'stela queue list'`},
 		{line: "queue list", want: `DEAD-LETTERS +FAILED\n$`},
@@ -103,7 +103,7 @@ func TestQueueWrongInput(t *testing.T) {
 			"queue alter r --delays":                       "there is no queue r; create it",
 			"queue alter q --unset typo":                   "has no config typo",
 			"queue alter q -t mail --from end":             "--from would not apply",
-			"queue receive q -t news":                      "does not consume topic news",
+			"queue receive q -n 1 -t news":                 "does not consume topic news",
 			"queue redrive q":                              "no dead-letter topic.*--dead-letters",
 			"group describe q":                             "q is a queue.*'stela queue",
 			"group delete q":                               "q is a queue",
@@ -123,6 +123,9 @@ func TestQueueWrongInput(t *testing.T) {
 			"queue alter q --delays -c share.delays.enable=false": "both set share.delays.enable",
 			"queue receive q --reject":                            "say how many with --count",
 			"queue receive q -n 1 --reject --release":             "cannot be used together",
+			"queue receive q":                                     "give --count .* 'stela queue peek'",
+			"queue receive q --exit -o json":                      "give --count",
+			"queue receive q -n 0":                                "a positive number, or all",
 			"queue reset q":                                       "--to is missing",
 			"queue redrive q -n -1":                               "use a positive number",
 			"produce mail --deliver-at 10m":                       "not a future time.*--delay",
@@ -159,10 +162,40 @@ func TestProduceWithDelay(t *testing.T) {
 		{line: "queue alter q --delays"},
 		{line: "produce mail --delay 1h", stdin: "later\n", want: `^$`},
 		{line: "produce mail --deliver-at 2999-01-01", stdin: "lost\n", status: 1, want: `within the topic's retention.ms`},
+		{line: "produce mail --delay 300d", stdin: "lost\n", status: 1, want: `separate topic`},
 		{line: "produce mail", stdin: "now\n"},
-		{line: "queue receive q --exit", want: `^now\n`},
+		{line: "queue receive q -n all --exit", want: `^now\n`},
 		{line: "queue list", want: `\nq +mail +1 +0 +1 `},
 		{line: "queue create eager -t mail --delays=false"},
 		{line: "produce mail --delay 1h", stdin: "later\n", want: `^warning: .* at once: eager\n$`},
 	}...)
+}
+
+func TestTypedStartMovesADeletedQueue(t *testing.T) {
+	c := startQueueNode(t)
+	runQueueSteps(t, c, queueStep{line: "produce mail", stdin: "a\nb\nc\n"})
+	for i, test := range []struct {
+		lines   []string
+		backlog int
+	}{
+		{[]string{"queue create @ -t mail --from end"}, 0},
+		{[]string{"queue create @ -t mail --from start"}, 3},
+		{[]string{"queue create @ -t mail -c share.auto.offset.reset=latest"}, 0},
+		{[]string{"queue create @ -t news", "queue alter @ -t mail --from end"}, 0},
+	} {
+		run := func(line, want string) {
+			t.Helper()
+			step := queueStep{line: strings.ReplaceAll(line, "@", fmt.Sprint("q", i)), want: want}
+			if err := step.run(t, c); err != nil {
+				t.Error(err)
+			}
+		}
+		run("queue create @ -t mail", "")
+		run("queue receive @ -n 1", "^a\n$")
+		run("queue delete @", "")
+		for _, line := range test.lines {
+			run(line, `(created|changed)\n$`) // No warning follows.
+		}
+		run("queue describe @", fmt.Sprintf(`backlog +%d\n`, test.backlog))
+	}
 }

@@ -27,8 +27,8 @@ func newQueueCreate(g *cli.Globals) *cobra.Command {
 		Use:   "create QUEUE --topic TOPIC",
 		Short: "Create a queue on existing topics",
 		Long: `Create a queue on existing topics. It starts with the records that they have,
-unless --from or the config share.auto.offset.reset says otherwise. A queue that
-was deleted continues where it was.
+unless --from or the config share.auto.offset.reset says otherwise. Without
+either, a queue that was deleted continues where it was.
 
 A message is given up when a worker rejects it, or after --max-deliveries.
 It then goes to the topic dlq.QUEUE, unless --dead-letters names another. To drop
@@ -95,6 +95,8 @@ func (c *queueDeclare) parse() (config client.QueueConfig, err error) {
 		return config, err
 	}
 	hasFrom := c.configs.flags.Changed("from")
+	_, hasStartConfig := config.Configs["share.auto.offset.reset"]
+	config.Restart = len(c.topics) > 0 && (hasFrom || hasStartConfig)
 	switch {
 	case len(c.topics) == 0 && !c.alter:
 		err = command.Usagef("--topic is missing; name the topic whose records the queue delivers")

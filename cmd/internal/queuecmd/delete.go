@@ -18,8 +18,8 @@ func newQueueDelete(g *cli.Globals) *cobra.Command {
 		Long: `Delete queues without members, with their configs. Their topics and dead letters
 stay, but retention no longer waits for their unsettled messages.
 
-A queue that is created again, as a worker does when it starts, continues where
-it was. To empty a queue or to start over, use 'stela queue reset'.`,
+A queue that a worker creates again when it starts continues where it was. To
+empty a queue or to start over, use 'stela queue reset'.`,
 		Example: "  stela queue delete mailer",
 		Args:    cobra.MinimumNArgs(1),
 	}), func(ctx context.Context, names []string) error {

@@ -20,12 +20,21 @@ type outputPipe struct{ file *os.File }
 
 // pipeOf returns nil unless the output is a pipe.
 func pipeOf(out io.Writer) *outputPipe {
-	if file, ok := out.(*os.File); ok {
-		if info, err := file.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
-			return &outputPipe{file}
-		}
+	if file, ok := out.(*os.File); ok && hasMode(file, os.ModeNamedPipe) {
+		return &outputPipe{file}
 	}
 	return nil
+}
+
+// feedsProgram reports whether another program reads the output. Node.js and ksh make their pipes of sockets.
+func feedsProgram(out io.Writer) bool {
+	file, ok := out.(*os.File)
+	return ok && hasMode(file, os.ModeNamedPipe|os.ModeSocket)
+}
+
+func hasMode(file *os.File, anyOf os.FileMode) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode()&anyOf != 0
 }
 
 // isClosed reports whether the reader has left.

@@ -1,9 +1,12 @@
 package queuecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,10 +27,35 @@ const (
 	receiveWait = time.Second
 )
 
+// A messageCount is the value of --count. It is 0 without the flag.
+type messageCount int
+
+const allMessages messageCount = math.MaxInt
+
+// Set implements pflag.Value.
+func (c *messageCount) Set(text string) error {
+	if text == "all" {
+		*c = allMessages
+		return nil
+	}
+	count, err := strconv.Atoi(text)
+	if err != nil || count < 1 {
+		return errors.New("use a positive number, or all")
+	}
+	*c = messageCount(count)
+	return nil
+}
+
+// String implements pflag.Value.
+func (c *messageCount) String() string { return strconv.Itoa(int(*c)) }
+
+// Type implements pflag.Value.
+func (*messageCount) Type() string { return "count" }
+
 type queueReceive struct {
 	queueCommand
 	topic, format         string
-	count                 int
+	count                 messageCount
 	exit, release, reject bool
 	reason                string
 	retryAfter            time.Duration
@@ -44,9 +72,10 @@ func newQueueReceive(g *cli.Globals) *cobra.Command {
 		Use:   "receive QUEUE",
 		Short: "Print the messages of a queue and accept them",
 		Long: `Print the messages of a queue and accept them, so that no worker gets them. To
-look at messages without taking them, use 'stela queue peek'. In a pipe, a message
-is accepted once the next program has read it. A filter such as jq reads all that
-it can get, so limit the messages with --count, and not with head behind it.
+look at messages without taking them, use 'stela queue peek'.
+
+In a pipe, the command needs --count, and accepts a message once the next program
+has read it.
 
 --release and --reject act as a worker that fails, to try out retries and dead
 letters. They need --count, because they would otherwise fail every message.
@@ -54,7 +83,7 @@ letters. They need --count, because they would otherwise fail every message.
 Format: ` + recordcmd.FormatHelp + `.
 With -o json, each message also has the number of its deliveries.`,
 		Example: `  stela queue receive mailer -n 1
-  stela queue receive mailer --exit -o json
+  stela queue receive mailer -n all --exit -o json | jq .value
   stela queue receive mailer -n 1 --release --retry-after 10m
   stela queue receive mailer -n 1 --reject --error 'no such mailbox'`,
 		Args: cobra.ExactArgs(1),
@@ -62,7 +91,7 @@ With -o json, each message also has the number of its deliveries.`,
 	flags := cmd.Flags()
 	flags.StringVarP(&c.topic, "topic", "t", "", "the `topic` to receive from, if the queue has several")
 	flags.StringVarP(&c.format, "format", "f", recordcmd.DefaultFormat, "output format for each message")
-	flags.IntVarP(&c.count, "count", "n", 0, "exit after this `number` of messages")
+	flags.VarP(&c.count, "count", "n", "exit after this `number` of messages, or all for no limit")
 	flags.BoolVar(&c.exit, "exit", false, "exit when no message has been ready for a second")
 	flags.BoolVar(&c.release, "release", false, "have the messages delivered again, which counts as a failed delivery")
 	flags.BoolVar(&c.reject, "reject", false, "give the messages up, which sends them to the dead letters")
@@ -81,8 +110,6 @@ With -o json, each message also has the number of its deliveries.`,
 // prepare checks the flags and finds the topic.
 func (c *queueReceive) prepare(ctx context.Context, name string) (err error) {
 	switch {
-	case c.count < 0:
-		return command.Usagef("--count is %d; use a positive number", c.count)
 	case c.release && c.reject:
 		return command.Usagef("--release and --reject cannot be used together; give one")
 	case (c.release || c.reject) && c.count == 0:
@@ -93,6 +120,9 @@ func (c *queueReceive) prepare(ctx context.Context, name string) (err error) {
 		return command.Usagef("--retry-after is for messages that are delivered again; add --release")
 	case c.retryAfter < 0:
 		return command.Usagef("--retry-after is %v; use a positive duration", c.retryAfter)
+	case c.count == 0 && feedsProgram(c.Out): // A filter such as jq reads all that it can get, even if head follows it.
+		return command.Usagef("the next program could read and so accept every message; " +
+			"give --count with a number or all, or look at the messages with 'stela queue peek'")
 	case c.timeout <= receiveWait:
 		return command.Usagef("--timeout is %v; use more than the %v that a request waits for messages", c.timeout, receiveWait)
 	}
@@ -119,14 +149,12 @@ func (c *queueReceive) run(ctx context.Context) error {
 	if c.pipe = pipeOf(c.Out); c.pipe != nil {
 		batch = 1 // It grows while the reader keeps up.
 	}
-	for received, idle := 0, 0; ctx.Err() == nil && (c.count == 0 || received < c.count); {
+	count := int(cmp.Or(c.count, allMessages))
+	for received, idle := 0, 0; ctx.Err() == nil && received < count; {
 		if c.pipe != nil && c.pipe.isClosed() {
 			return nil
 		}
-		limit := batch
-		if c.count > 0 {
-			limit = min(limit, c.count-received)
-		}
+		limit := min(batch, count-received)
 		var messages []client.Message
 		err := c.call(finishing, func(ctx context.Context) (err error) {
 			messages, err = c.queue.Receive(ctx, c.topic, limit, receiveWait)

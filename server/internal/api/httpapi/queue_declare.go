@@ -19,6 +19,7 @@ import (
 type queueChange struct {
 	Topics      []string
 	From        string
+	Restart     bool
 	Configs     map[string]jsonText
 	DeadLetters *string
 }
@@ -65,7 +66,11 @@ func (h *queueHandler) declare(r *httpserver.Request) error {
 	if err := h.repairDeadLetters(r, d); err != nil { // The worker can run its jobs all the same.
 		warnings = append(warnings, fmt.Sprintf("the queue may be unable to store dead letters: %v", err))
 	}
-	err = h.queues.Subscribe(r.Context, h.guard.callerOf(r), d.Name, d.Topics, from)
+	subscribe := h.queues.Subscribe
+	if body.Restart {
+		subscribe = h.queues.Restart
+	}
+	err = subscribe(r.Context, h.guard.callerOf(r), d.Name, d.Topics, from)
 	if err == nil {
 		err = h.queues.Adopt(r.Context, h.guard.callerOf(r), d)
 	}
@@ -83,15 +88,16 @@ func (h *queueHandler) declare(r *httpserver.Request) error {
 		// The config remains when dead letters are turned off, and usually the node has set it, not the user.
 		delete(ignored, meta.KeyDeadLetterCopy)
 	}
-	return respondWithWarnings(r, status, d.Name, ignored, append(warnings, h.queueWarnings(r, d)...)...)
+	warnings = append(warnings, h.queueWarnings(r, d, !body.Restart)...)
+	return respondWithWarnings(r, status, d.Name, ignored, warnings...)
 }
 
 // parseDeclaration checks what the client has asked for, before any defaults are added.
 func (h *queueHandler) parseDeclaration(r *httpserver.Request, body *queueChange) (*queue.Declaration, error) {
 	name := r.Variable("group")
 	isQueue := h.broker.View().Group(name).IsQueue
-	if len(body.Topics) == 0 && (!isQueue || body.From != "") {
-		return nil, badRequest("a new queue and from need topics; send JSON such as %s", queueExample)
+	if len(body.Topics) == 0 && (!isQueue || body.From != "" || body.Restart) {
+		return nil, badRequest("a new queue, from and restart need topics; send JSON such as %s", queueExample)
 	}
 	topics, err := h.readableTopics(r, body.Topics...)
 	if err = cmp.Or(err, h.broker.CheckQuorum()); err != nil {
@@ -187,7 +193,7 @@ func isMissingDeadLetterTopic(err error) bool {
 	return err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic)
 }
 
-func (h *queueHandler) queueWarnings(r *httpserver.Request, d *queue.Declaration) (warnings []string) {
+func (h *queueHandler) queueWarnings(r *httpserver.Request, d *queue.Declaration, resumes bool) (warnings []string) {
 	view := h.broker.View()
 	g := view.Group(d.Name)
 	for _, topic := range view.TopicsOf(g) {
@@ -195,7 +201,7 @@ func (h *queueHandler) queueWarnings(r *httpserver.Request, d *queue.Declaration
 			continue
 		}
 		warnings = slices.Concat(warnings, view.QueueWarnings(g, topic), d.Warnings(g, topic))
-		if former := d.Before.FormerSubscription(topic.ID); former != nil && !former.Redrive {
+		if former := d.Before.FormerSubscription(topic.ID); resumes && former != nil && !former.Redrive {
 			warnings = append(warnings, fmt.Sprintf("in topic %s, the queue continues where it was when it was deleted; to start elsewhere, use 'stela queue reset'", topic.Name))
 		}
 	}

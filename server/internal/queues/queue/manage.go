@@ -74,6 +74,11 @@ func (s *Service) Subscribe(ctx context.Context, by Caller, name string, topics 
 	return s.subscribe(ctx, by, name, topics, from, true)
 }
 
+// Restart is Subscribe that obeys from even where a deleted queue has left a position.
+func (s *Service) Restart(ctx context.Context, by Caller, name string, topics []*meta.Topic, from meta.Reset) error {
+	return s.subscribe(ctx, by, name, topics, from, false)
+}
+
 func (s *Service) subscribe(ctx context.Context, by Caller, name string, topics []*meta.Topic, from meta.Reset, resume bool) error {
 	if err := s.CheckName(ctx, name); err != nil {
 		return err
