@@ -181,5 +181,6 @@ const maxNamedQueues = 5
 
 func listQueues(names []string) string {
 	more := len(names) - maxNamedQueues
-	return strings.Join(names[:min(len(names), maxNamedQueues)], ", ") + when(more > 0, fmt.Sprintf(" and %d more", more))
+	named := names[:min(len(names), maxNamedQueues)]
+	return strings.Join(named, ", ") + when(more > 0, fmt.Sprintf(" and %d more", more))
 }

@@ -20,7 +20,7 @@ import (
 
 // The errors of operations on a single record.
 var (
-	ErrNotWaiting = errors.New("no message waits there: it was accepted, became a dead letter, was cancelled or redriven, or does not exist")
+	ErrNotWaiting = errors.New("no message waits there: it is finished, cancelled or redriven, or does not exist")
 	ErrInFlight   = errors.New("a worker has the message; try again when its lock has ended")
 )
 
