@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,5 +35,6 @@ func counter(name string) framework.Component {
 	framework.Event(c, "added", func(sum *amount, e amount) { sum.N += e.N })
 	framework.Command(c, "add", add)
 	framework.On(c, name+"-inputs", "", nil, add)
+	c.StartAt(name+"-inputs", "", time.Time{})
 	return c
 }

@@ -1,6 +1,10 @@
 package main
 
-import "github.com/stela-db/stela/services/framework"
+import (
+	"time"
+
+	"github.com/stela-db/stela/services/framework"
+)
 
 // An Account is the state of one account. All amounts are in cents.
 type Account struct {
@@ -56,17 +60,21 @@ func accounts() *framework.Entity[Account] {
 		}
 		return d.Append(debited(m))
 	})
+	c.StartAt("transfers", "requested", time.Time{}) // the oldest event; time.Now() would skip the stored ones
 	framework.On(c, "transfers", "approved", payee, func(d *framework.Decider, s Account, m Move) error {
 		if s.Owner == "" {
 			return d.Append(creditRefused(m))
 		}
 		return d.Append(credited(m))
 	})
+	c.StartAt("transfers", "approved", time.Time{})
 	framework.On(c, "transfers", "reversed", payer, func(d *framework.Decider, _ Account, m Move) error {
 		return d.Append(refunded(m))
 	})
+	c.StartAt("transfers", "reversed", time.Time{})
 	framework.OnEach(c, "transfers", "flagged", both, func(d *framework.Decider, _ Account, m Move) error {
 		return d.Append(alerted(m))
 	})
+	c.StartAt("transfers", "flagged", time.Time{})
 	return c
 }

@@ -76,8 +76,10 @@ func transfers(check checker) *framework.Entity[Transfer] {
 		slow.Start(d, d.Now().Add(5*time.Second), m)
 		return d.Append(held(m))
 	})
+	c.StartAt("accounts", "debited", time.Time{})
 	on := func(eventType string, next func(Move) any) {
 		framework.On(c, "accounts", eventType, transfer, func(d *framework.Decider, _ Transfer, m Move) error { return d.Append(next(m)) })
+		c.StartAt("accounts", eventType, time.Time{})
 	}
 	on("debit-refused", func(Move) any { return ended{"no-funds"} })
 	on("credited", func(Move) any { return ended{"done"} })

@@ -42,6 +42,7 @@ func club(isDivided bool, check func(stream string) error) *framework.Entity[clu
 	}
 	framework.Command(c, "join", join)
 	framework.On(c, "requests", "", nil, join)
+	c.StartAt("requests", "", time.Time{})
 	framework.Command(c, "refuse", func(*framework.Decider, clubMember, struct{}) error { return framework.Refuse("no") })
 	if check != nil {
 		framework.Backfill(c, "welcome", func(d *framework.Decider, s clubMember) error {

@@ -59,7 +59,7 @@ func TestNewReactionOfADeployedEntityMustSayWhereItStarts(t *testing.T) {
 
 		g.must(g.deploy(0, g.mailing(new(time.Now()), "paid"), true))
 		g.expectReceipts(0)
-		g.must(g.deploy(0, g.mailing(nil, "paid", "refunded"), false))
+		g.must(g.deploy(0, g.mailing(nil, "paid"), false))
 		g.expectReceipts(0)
 	})
 }
@@ -90,7 +90,7 @@ func TestNewEntityOfADeployedProgramMustSayWhereItStarts(t *testing.T) {
 func TestPlanCountsThePastEventsOfAFirstRelease(t *testing.T) {
 	withGym(t, func(g *gym) {
 		g.storePayments()
-		g.expectPlan(g.mailing(nil, "paid"), "status 0", "gym: new", "may start calls (3, ")
+		g.expectPlan(g.mailing(&time.Time{}, "paid"), "status 0", "gym: new", "may start calls (3, ")
 		g.must(g.deploy(0, g.mailing(nil), false))
 		g.command(0, "a", "visit", nil)
 		g.expectReceipts(1)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 type (
@@ -252,12 +253,14 @@ func TestPlan(t *testing.T) {
 		}
 		// A lone entity with a new name is recognized only by its declarations.
 		asNew := fmt.Sprintf(`stored events of type "sold" of topic lots may start calls (%d, `, h.sold)
+		fromOldest := func(c *Entity[invoice]) { c.StartAt("lots", "sold", time.Time{}) }
+		unrelated := func(c *Entity[invoice]) { c.UnrelatedTo("invoices") }
 		for _, c := range []change{
 			{name: "renamed", want: `c.RenamedFrom("invoices")`},
-			{name: "unrelated", release: auction{after: func(c *Entity[invoice]) { c.UnrelatedTo("invoices") }}, want: asNew},
-			{name: "another call", release: auction{call: "mail"}, want: asNew},
+			{name: "unrelated", release: auction{before: unrelated, after: fromOldest}, want: asNew},
+			{name: "another call", release: auction{call: "mail", after: fromOldest}, want: asNew},
 			{name: "no reaction", release: auction{bills: billing("lots")}, want: "billing: new\n  no earlier release has had this name\n  it has all event types of entity invoices"},
-			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: "billing: new"},
+			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: `c.StartAt("lots", "let", `},
 		} {
 			c.release.invoices, c.release.arrange = "billing", func(all []Component) []Component { return all[1:2] }
 			if plan := h.plan(c.release); !strings.Contains(plan, c.want) {

@@ -32,6 +32,7 @@ func TestWalletsGainAndLoseTrust(t *testing.T) {
 
 func TestWalletsGainAReactionInARollingDeployment(t *testing.T) {
 	withBank(t, func(b *bank) {
+		b.siblingTopic = "in"
 		next := b.wallets()
 		framework.On(next, "in", "bonus", nil, b.move)
 		b.send("a", "bonus", 99)
@@ -139,6 +140,7 @@ func TestWalletsKeepTheFirstStartOfAReaction(t *testing.T) {
 // The stream has passed the skipped inputs, and has refused a later one that it would now accept.
 func TestWalletsMoveTheStartOfAReactionBack(t *testing.T) {
 	withBank(t, func(b *bank) {
+		b.siblingTopic = "in"
 		from := func(starts ...time.Time) framework.Component {
 			c := b.wallets()
 			framework.On(c, "in", "bonus", nil, b.move)

@@ -99,6 +99,7 @@ func (l *till) runTerm(dir string, want error, assigned ...int32) string {
 	c.SetTopic("till", 2)
 	Event(c, "sold", func(*soldLot, soldLot) {})
 	On(c, "sales", "", nil, func(d *Decider, _, e soldLot) error { return d.Append(e) })
+	c.StartAt("sales", "", time.Time{})
 	var logged strings.Builder
 	ctx := l.t.Context()
 	config := Config{Client: l.log, State: state.Config{FS: l.disk, Dir: dir}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
@@ -242,6 +243,7 @@ func TestStepAfterRemoval(t *testing.T) {
 					c.Trust("sales", "shop")
 				}
 				On(c, "sales", "sold", nil, func(*Decider, soldLot, soldLot) error { return nil })
+				c.StartAt("sales", "sold", time.Time{})
 				return []Component{c}
 			}}
 			exit := func(keepDisk bool) error {

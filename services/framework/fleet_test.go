@@ -53,6 +53,7 @@ type fleet struct {
 
 	blocksHTTP       atomic.Bool
 	skipsStreamCheck bool
+	siblingTopic     string                  // if set, the release check takes its writer for a part of the program
 	wrapHTTP         func(net.Conn) net.Conn // gets each connection to the node's HTTP address
 }
 
@@ -158,6 +159,7 @@ func (f *fleet) jobs() *framework.Entity[job] {
 		}
 		return ask(d, s, e)
 	})
+	c.StartAt("requests", "", time.Time{})
 	return c
 }
 
@@ -167,10 +169,14 @@ func (f *fleet) run(c framework.Component, disk vfs.FS) *jobInstance {
 	host, dead := fmt.Sprint("i", len(f.started)), new(atomic.Bool)
 	log := f.connect(f.dial(host, dead))
 	i := &jobInstance{disk: disk, ops: framework.NewClient(host+":80", f.dial("test", dead))}
-	i.Service = framework.New(c.Definition(), framework.Config{
+	definition, config := c.Definition(), framework.Config{
 		Client: log, Topics: c.Topics(), Address: host + ":80", Listen: f.pipes.Host(host).Listen, State: state.Config{FS: disk, Dir: "jobs"},
 		Logger: slog.New(slog.NewTextHandler(&i.logged, nil)), SkipStreamCheck: f.skipsStreamCheck,
-	})
+	}
+	if f.siblingTopic != "" {
+		config = framework.WithSibling(config, definition, f.siblingTopic)
+	}
+	i.Service = framework.New(definition, config)
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {

@@ -49,6 +49,7 @@ func TestWalletsKeepAnInputThatOthersHavePassed(t *testing.T) {
 		withBank(t, func(b *bank) {
 			strict, lenient := b.wallets(), b.wallets()
 			framework.On(strict, "in", "fee", func(string, moved) string { return "a" }, b.move)
+			strict.StartAt("in", "fee", time.Time{})
 			type amount struct{ N float64 }
 			framework.On(lenient, "in", "fee", func(string, amount) string { return "a" },
 				func(d *framework.Decider, s wallet, e amount) error { return b.move(d, s, moved{int(e.N)}) })
@@ -165,6 +166,7 @@ func TestWalletsEachGetAnInputOnce(t *testing.T) {
 	withBank(t, func(b *bank) {
 		c := b.wallets()
 		framework.OnEach(c, "in", "all", func(string, moved) []string { return append([]string{"a", ""}, walletKeys...) }, b.move)
+		c.StartAt("in", "all", time.Time{})
 		b.send("x", "all", -1, 2, unlucky, 3)
 		first := b.up(c)
 		b.expect("2", walletKeys...)
@@ -184,6 +186,7 @@ func TestWalletsReleaseParkedInputsInOrder(t *testing.T) {
 	withBank(t, func(b *bank) {
 		c := b.wallets()
 		framework.On(c, "in", "pay", func(string, moved) string { return "a" }, b.move)
+		c.StartAt("in", "pay", time.Time{})
 		b.send("x", "pay", unlucky, "malformed", -1, 2, 3)
 		b.send("y", "pay", "malformed", -17)
 		i := b.up(c)

@@ -16,10 +16,10 @@ import (
 type reaction = checkpoints.Reaction
 
 func (in *Input) reaction() reaction {
-	if in.Foreign {
-		return reaction{Topic: in.Topic, Foreign: true}
-	}
 	r := reaction{Topic: in.Topic, Type: in.Type}
+	if in.Foreign {
+		r = reaction{Topic: in.Topic, Foreign: true}
+	}
 	if !in.before.IsZero() {
 		return r.Before(in.before)
 	}
@@ -37,17 +37,10 @@ func (d *Definition) reactions() (all []reaction) {
 			types, foreign = maps.Keys(d.sources[topic]), false
 		}
 		for _, name := range slices.Sorted(types) {
-			r := reaction{Topic: topic, Type: name}
-			all = append(all, r)
-			for start, found := d.starts[r]; found; {
-				earlier := r.Before(start)
-				if start, found = d.starts[earlier]; found {
-					all = append(all, earlier)
-				}
-			}
+			all = append(all, d.withEarlier(reaction{Topic: topic, Type: name})...)
 		}
 		if foreign {
-			all = append(all, reaction{Topic: topic, Foreign: true})
+			all = append(all, d.withEarlier(reaction{Topic: topic, Foreign: true})...)
 		}
 	}
 	return all

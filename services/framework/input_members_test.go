@@ -29,6 +29,7 @@ type (
 func tipping[E any](stream func(string, E) string) auction {
 	return auction{call: "-", timer: "-", after: func(c *Entity[invoice]) {
 		On(c, "tips", "given", stream, func(d *Decider, _ invoice, _ E) error { return d.Append(payment{}) })
+		c.StartAt("tips", "given", time.Time{})
 	}}
 }
 

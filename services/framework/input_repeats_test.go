@@ -30,7 +30,9 @@ func itemTill() *Entity[int] {
 		return d.Append(e)
 	}
 	On(c, "items", "ordered", nil, bill)
+	c.StartAt("items", "ordered", time.Time{})
 	On(c, "items", "added", nil, bill)
+	c.StartAt("items", "added", time.Time{})
 	return c
 }
 

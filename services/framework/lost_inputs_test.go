@@ -173,6 +173,7 @@ func TestCheckpointsThatOutliveTheirEvents(t *testing.T) {
 
 func TestAddedReactionKeepsItsStartAfterALoss(t *testing.T) {
 	withFleet(t, func(t *testing.T, f *fleet) {
+		f.siblingTopic = "requests"
 		var got atomic.Int64 // by the added reaction
 		run := func(isAdded bool, requests int) {
 			c := framework.NewEntity[job]("jobs")

@@ -27,6 +27,7 @@ func hall() Definition {
 	types := map[string]func([]byte) (event.Event, error){"seats.moved": event.JSON[seatsMoved]}
 	return Definition{
 		Name: "hall", Topic: "hall", Inputs: []string{"desk"},
+		starts:   map[reaction]time.Time{{Topic: "desk", Type: "seats.moved"}: {}, {Topic: "desk", Foreign: true}: {}},
 		Decoders: map[string]event.Decoder{"hall": {Types: types}, "desk": {Writer: "desk", Types: types}},
 		streamOf: func(in event.StoredEvent) string {
 			if in.Foreign {

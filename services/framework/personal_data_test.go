@@ -40,6 +40,7 @@ func TestPersonalInputsInPlaintext(t *testing.T) {
 		}
 		return d.Append(e)
 	})
+	c.StartAt("forms", "sent", time.Time{})
 	log, ctx := connect(t, startLog(t)), t.Context()
 	succeed(t, log.CreateTopics(ctx, client.Topic{Name: "forms", Partitions: 3, Configs: map[string]string{"eventstore.enable": "true"}}))
 	for _, key := range []string{"refused", "ada"} {

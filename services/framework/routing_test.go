@@ -30,6 +30,7 @@ func prefixed(prefix string) func(string, moved) string {
 func (b *bank) paying(stream func(string, moved) string) *framework.Entity[wallet] {
 	c := b.wallets()
 	framework.On(c, "in", "pay", stream, b.move)
+	c.StartAt("in", "pay", time.Time{})
 	return c
 }
 
@@ -50,6 +51,7 @@ func (b *bank) choosing(way string) *framework.Entity[wallet] {
 		}
 		framework.OnEach(c, "in", "pay", func(key string, _ mayMove) []string { return []string{"each-" + key, "fees"} },
 			func(d *framework.Decider, s wallet, e mayMove) error { return b.move(d, s, moved(e)) })
+		c.StartAt("in", "pay", time.Time{})
 		return c
 	case "unstable":
 		var calls atomic.Int64
@@ -58,6 +60,7 @@ func (b *bank) choosing(way string) *framework.Entity[wallet] {
 		stream = prefixed(way)
 	}
 	framework.On(c, "in", "pay", stream, b.move)
+	c.StartAt("in", "pay", time.Time{})
 	return c
 }
 

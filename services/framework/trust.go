@@ -31,6 +31,7 @@ func (c *Entity[S]) Trust(topic, writer string, types ...string) {
 
 // OnForeign declares the reaction to the foreign records of a trusted topic or of the entity's own.
 // stream returns the stream to decide on, or "" to skip the record. A record's data is in Value.
+// StartAt names this reaction by the type "".
 func OnForeign[S any](c *Entity[S], topic string, stream func(record event.StoredEvent) string, handle func(d *Decider, s S, record event.StoredEvent) error) {
 	if topic == c.topic.Name && c.trusted[topic] == nil {
 		c.trusted[topic] = &trustedTopic{writer: c.name}

@@ -55,6 +55,7 @@ func bills() *framework.Entity[bill] {
 	framework.Command(c, "panic", func(*framework.Decider, bill, struct{}) error { panic("boom") })
 	framework.Command(c, "fail", func(*framework.Decider, bill, struct{}) error { return context.Canceled })
 	framework.On(c, "transfers", "", nil, func(d *framework.Decider, _ bill, e billPaid) error { return d.Append(e) })
+	c.StartAt("transfers", "", time.Time{})
 	return c
 }
 

@@ -30,6 +30,7 @@ func TestWalletsUnderRandomFaults(t *testing.T) {
 }
 
 func (b *bank) runRandomly(random *rand.Rand) {
+	b.siblingTopic = "in"
 	// The first version parks the type "bonus" under its key, and both park an unlucky amount under its stream.
 	versions := [2]*framework.Entity[wallet]{b.wallets(), b.wallets()}
 	framework.On(versions[1], "in", "bonus", nil, b.move)

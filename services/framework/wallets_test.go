@@ -58,6 +58,8 @@ func (b *bank) wallets() *framework.Entity[wallet] {
 		}
 		return d.Append(moved{-s.Balance})
 	})
+	c.StartAt("in", "move", time.Time{})
+	c.StartAt("in", "sweep", time.Time{})
 	return c
 }
 
@@ -152,5 +154,6 @@ func (b *bank) walletsWithReturn() *framework.Entity[wallet] {
 		due.Start(d, d.Now().Add(time.Second), moved{-e.N})
 		return b.move(d, s, e)
 	})
+	c.StartAt("in", "lend", time.Time{})
 	return c
 }

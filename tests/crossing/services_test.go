@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
@@ -51,6 +52,7 @@ func entity(name, input string) framework.Component {
 	framework.Event(c, "seen", func(s *written, e written) { s.Text += e.Text })
 	framework.On(c, input, "written", func(string, written) string { return "all" },
 		func(d *framework.Decider, _, e written) error { return d.Append(e) })
+	c.StartAt(input, "written", time.Time{})
 	return c
 }
 

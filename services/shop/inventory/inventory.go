@@ -13,6 +13,7 @@ package inventory
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -90,8 +91,11 @@ func New(rules Rules) *Warehouses {
 	framework.Command(c, CommandReceive, w.receive)
 	framework.Command(c, CommandAdjust, w.adjust)
 	framework.On(c, event.PaymentEvents, "payment.captured", nil, w.reserve)
+	c.StartAt(event.PaymentEvents, "payment.captured", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, w.release)
+	c.StartAt(event.ShippingEvents, "shipment.cancelled", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.dispatched", nil, w.commit)
+	c.StartAt(event.ShippingEvents, "shipment.dispatched", time.Time{})
 	return w
 }
 

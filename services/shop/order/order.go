@@ -86,11 +86,15 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 		return once(d, !o.awaitsPayment(), event.OrderCancelRequested{OrderID: d.Stream(), Reason: ReasonUnpaid})
 	})
 	framework.On(c, event.OrderCommands, "order.submitted", nil, s.submit)
+	c.StartAt(event.OrderCommands, "order.submitted", time.Time{})
 	framework.On(c, event.OrderCommands, "order.cancel", nil, func(d *framework.Decider, o Order, e event.OrderCancel) error {
 		return s.advance(d, o.CancelRequested || o.Rejected || o.TookID, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
 	})
+	c.StartAt(event.OrderCommands, "order.cancel", time.Time{})
 	framework.OnForeign(c, event.OrderEvents, foreignStream, s.placeForeign)
+	c.StartAt(event.OrderEvents, "", time.Time{})
 	framework.OnForeign(c, event.OrderCommands, foreignStream, s.placeForeign)
+	c.StartAt(event.OrderCommands, "", time.Time{})
 	s.recordProgress(c)
 
 	// Up to version 0.7, the timeout followed from a condition. A service that has never had one needs none of this.
@@ -165,30 +169,38 @@ func (s *service) recordProgress(c *framework.Entity[Order]) {
 	framework.On(c, event.PaymentEvents, "payment.captured", nil, func(d *framework.Decider, o Order, e event.PaymentCaptured) error {
 		return s.advance(d, o.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
+	c.StartAt(event.PaymentEvents, "payment.captured", time.Time{})
 	framework.On(c, event.PaymentEvents, "payment.declined", nil, func(d *framework.Decider, o Order, e event.PaymentDeclined) error {
 		return s.advance(d, o.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
 	})
+	c.StartAt(event.PaymentEvents, "payment.declined", time.Time{})
 	framework.On(c, event.PaymentEvents, "payment.refunded", nil, func(d *framework.Decider, o Order, e event.PaymentRefunded) error {
 		return s.advance(d, o.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
+	c.StartAt(event.PaymentEvents, "payment.refunded", time.Time{})
 	framework.On(c, event.InventoryEvents, "stock.reserved", nil, func(d *framework.Decider, o Order, e event.StockReserved) error {
 		return s.advance(d, o.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: d.Key()})
 	})
+	c.StartAt(event.InventoryEvents, "stock.reserved", time.Time{})
 	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, o Order, e event.StockRejected) error {
 		return s.advance(d, o.StockRejected, event.OrderStockRejected(e))
 	})
+	c.StartAt(event.InventoryEvents, "stock.rejected", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.dispatched", nil, func(d *framework.Decider, o Order, e event.ShipmentDispatched) error {
 		return s.advance(d, o.Shipped, event.OrderShipped{
 			OrderID: e.OrderID, ShipmentID: e.ShipmentID, TrackingNo: e.TrackingNo,
 			CustomerID: o.Content.CustomerID, TotalMinor: o.Content.TotalMinor,
 		})
 	})
+	c.StartAt(event.ShippingEvents, "shipment.dispatched", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelled) error {
 		return s.advance(d, o.Cancelled, event.OrderCancelled(e))
 	})
+	c.StartAt(event.ShippingEvents, "shipment.cancelled", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.cancel_refused", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelRefused) error {
 		return s.advance(d, o.CancelRefused, event.OrderCancelRefused(e))
 	})
+	c.StartAt(event.ShippingEvents, "shipment.cancel_refused", time.Time{})
 }
 
 // advance is once for an event after which the order does not wait for its payment.

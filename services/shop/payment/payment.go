@@ -14,6 +14,7 @@ package payment
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -64,12 +65,15 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	s.psp = framework.NewCall(c, "psp", provider.send, s.record, func(e *framework.Effect) { e.Concurrency = calls })
 	framework.OnFailure(c, s.psp, s.giveUp)
 	framework.On(c, event.OrderEvents, "order.placed", nil, s.request)
+	c.StartAt(event.OrderEvents, "order.placed", time.Time{})
 	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, p Payment, e event.StockRejected) error {
 		return s.refund(d, p, e)
 	})
+	c.StartAt(event.InventoryEvents, "stock.rejected", time.Time{})
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, p Payment, e event.ShipmentCancelled) error {
 		return s.refund(d, p, e)
 	})
+	c.StartAt(event.ShippingEvents, "shipment.cancelled", time.Time{})
 
 	// Up to version 0.7, the calls followed from a condition. A service that has never had one needs none of this.
 	c.RetireCall("psp")

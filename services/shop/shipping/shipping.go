@@ -10,6 +10,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -43,9 +44,13 @@ func New() *framework.Entity[Shipment] {
 	framework.Event(c, "shipment.cancel_refused", func(s *Shipment, _ event.ShipmentCancelRefused) { s.CancelRefused = true })
 
 	framework.On(c, event.PaymentEvents, "payment.captured", nil, prepare)
+	c.StartAt(event.PaymentEvents, "payment.captured", time.Time{})
 	framework.On(c, event.InventoryEvents, "stock.reserved", nil, dispatch)
+	c.StartAt(event.InventoryEvents, "stock.reserved", time.Time{})
 	framework.On(c, event.InventoryEvents, "stock.rejected", nil, giveUp)
+	c.StartAt(event.InventoryEvents, "stock.rejected", time.Time{})
 	framework.On(c, event.OrderEvents, "order.cancel_requested", nil, cancel)
+	c.StartAt(event.OrderEvents, "order.cancel_requested", time.Time{})
 	return c
 }
 

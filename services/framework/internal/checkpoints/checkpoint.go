@@ -94,10 +94,14 @@ type Reaction struct {
 }
 
 func (r Reaction) String() string {
-	if r.Foreign {
+	switch {
+	case !r.Foreign:
+		return r.Topic + " " + strconv.Quote(r.Type)
+	case r.Type == "":
 		return r.Topic + " foreign"
+	default: // It is a result of Before.
+		return r.Topic + " foreign " + strconv.Quote(r.Type)
 	}
-	return r.Topic + " " + strconv.Quote(r.Type)
 }
 
 // Before returns the reaction that gets r's inputs before a start.

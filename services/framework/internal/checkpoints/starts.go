@@ -16,11 +16,15 @@ func (l *Log) Starts(reactions []Reaction, declared map[Reaction]time.Time) map[
 		stored, hasBegun := recorded[r]
 		start := stored.Time
 		switch {
+		case len(recorded) == 0 && wanted.IsZero():
+			// The shared track begins at the oldest record, so the reaction needs no track of its own. If the checkpoints
+			// are lost, such a track would also ignore how far the directory has come.
+			continue
 		case !hasBegun && isDeclared:
 			start, starts[r] = wanted, wanted
 		case stored.Start != nil:
 			start, starts[r] = *stored.Start, *stored.Start
-		case !stored.Added || !hasPassedOver(l.Releases(), r):
+		case !stored.Added || stored.beganAtOldest() || !hasPassedOver(l.Releases(), r):
 			continue
 		}
 		for {
@@ -35,6 +39,11 @@ func (l *Log) Starts(reactions []Reaction, declared map[Reaction]time.Time) map[
 		}
 	}
 	return starts
+}
+
+// beganAtOldest reports whether an added reaction is known to have come before any checkpoint of its topic.
+func (r DeclaredReaction) beganAtOldest() bool {
+	return r.First != nil && r.First.TopicIDs[r.Topic] == "" && len(r.First.Offsets[r.Topic]) == 0
 }
 
 // hasPassedOver reports whether some release has read a reaction's topic without it.

@@ -40,6 +40,9 @@ type Component struct {
 	Stored []Item
 	// KeptStarts are the reactions that have begun before their StartAt.
 	KeptStarts []Input
+	// Unstarted is empty for an entity that has run and has lost its checkpoints, because nothing says which of its
+	// reactions are new.
+	Unstarted []Unstarted
 	// FinishedBackfills have gone through all partitions. EndedBackfills have also been left out by a release since.
 	FinishedBackfills, EndedBackfills []string
 }
@@ -102,12 +105,13 @@ func Compare(p Program) []Findings {
 	results := make([]Findings, len(p.Components))
 	for i, component := range p.Components {
 		c := comparison{Component: component}
-		if !c.IsDeployed() {
+		if c.IsDeployed() {
+			c.compareStarts(p) // A description does not show a new reaction to foreign records.
+		} else {
 			c.compareIdentity(p)
 			if len(c.findings) == 0 { // Otherwise the past is that of another component.
 				c.comparePast()
 				c.compareStarts(p)
-				c.compareMovedOutbox(p)
 				c.compareOutsideReaders(p)
 				c.compareOutsideWriters(p)
 				c.reportNew(p)
@@ -177,14 +181,6 @@ func (c *comparison) reportMissing(in Input, e Event) {
 	}
 }
 
-// hasRunWithout reports whether the program's last release has lacked an entity. That is false during a first
-// deployment, even if some components have already been recorded, because each release names its siblings.
-func (p Program) hasRunWithout(entity string) bool {
-	return slices.ContainsFunc(p.Components, func(c Component) bool {
-		return c.knowsPreviousRelease() && !slices.Contains(c.latest().Siblings, entity)
-	})
-}
-
 // HasRunBefore reports whether the program returns to an earlier release.
 func (p Program) HasRunBefore() bool {
 	return slices.ContainsFunc(p.Components, func(c Component) bool { return !c.IsDeployed() }) &&
@@ -202,7 +198,7 @@ func Rollback(p Program) (results []Findings, found bool) {
 			back.Components[i].Release, back.Components[i].Past = c.latest(), append(slices.Clip(c.Past), c.Release)
 			back.Components[i].IsEmpty = false
 		}
-		back.Components[i].Retention = nil
+		back.Components[i].Retention, back.Components[i].Unstarted = nil, nil
 	}
 	results = Compare(back)
 	for i, component := range back.Components {

@@ -168,25 +168,25 @@ func TestEntityHasLeftTheProgram(t *testing.T) {
 	}
 }
 
-func TestNewEntityWithCallsAndPastInputs(t *testing.T) {
-	mailer := Description{Name: "mailer", Topic: "mailer", Siblings: []string{"orders"}}
-	mailer.Reads, mailer.Outbox = []Read{{Input: Input{"orders", "placed"}}}, map[string]string{"call:mail": ""}
-	alone := Description{Name: "orders", Topic: "orders"}
-	together, unknown := alone, alone
-	together.Siblings, unknown.partial = []string{"mailer"}, true
+func TestNewReactionToATopicWithEvents(t *testing.T) {
+	orders, placed := Description{Name: "orders", Topic: "orders"}, Input{"orders", "placed"}
+	idle := Description{Name: "mailer", Topic: "mailer"}
+	reader, next := idle, idle
+	reader.Reads, next.Reads = []Read{{Input: Input{"orders", "paid"}}}, []Read{{Input: placed}}
 	for name, c := range map[string]struct {
-		orders []Description
-		want   Verdict
+		past         []Description
+		passesInside bool
 	}{
-		"the program starts for the first time":     {nil, New},
-		"its first start has recorded one entity":   {[]Description{together}, New},
-		"its first start has only created a topic":  {[]Description{unknown}, New},
-		"another instance has admitted the release": {[]Description{alone, together}, New},
-		"the program has run without the entity":    {[]Description{alone}, Rejected},
+		"a new entity":                 {nil, false},
+		"the topic is new to it":       {[]Description{idle}, false},
+		"it no longer reads the topic": {[]Description{reader, idle}, false},
+		"it reads the topic":           {[]Description{reader}, true},
 	} {
-		p := Program{Components: []Component{{Release: together, Past: c.orders}, {Release: mailer, Records: map[string]int64{"orders": 3}}}}
-		if got := Compare(p)[1]; got.Verdict() != c.want {
-			t.Errorf("%s: got %v", name, got)
+		mailer := Component{Release: next, Past: c.past, Unstarted: []Unstarted{{Input: placed}}}
+		inside := Compare(Program{Components: []Component{mailer, {Release: orders}}})[0].Confirmed()
+		apart := Compare(Program{Components: []Component{mailer}})[0].Confirmed()
+		if (inside.Verdict() != Rejected) != c.passesInside || apart.Verdict() != Rejected {
+			t.Errorf("%s: got %v in one program and %v in two", name, inside, apart)
 		}
 	}
 }

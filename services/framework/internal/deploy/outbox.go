@@ -174,29 +174,6 @@ func parseMembers(text string) (m Members) {
 	return m
 }
 
-// compareMovedOutbox rejects a new entity whose reactions may start a call for past inputs, if another entity has
-// given up a call of that name. An entity that has run before does not decide on its past inputs again.
-func (c *comparison) compareMovedOutbox(p Program) {
-	now := c.Release
-	readsPast := slices.ContainsFunc(now.Reads, func(r Read) bool { return r.Start == nil && c.Records[r.Topic] > 0 })
-	calls := now.outboxBeyond(Description{}, Call)
-	if !c.isNew() || !readsPast || len(calls) == 0 {
-		return
-	}
-	for _, other := range slices.Concat(p.Components, p.Outsiders()) {
-		if other.IsEmpty || c.isUnrelatedTo(other.Release.Name) {
-			continue
-		}
-		for _, name := range calls {
-			hasHad := slices.ContainsFunc(other.Past, func(old Description) bool { return has(old.allCalls(), name) && now.sharesTopics(old) })
-			if hasHad && !has(other.Release.allCalls(), name) {
-				c.reject(fmt.Sprintf("it is new and entity %s has lost call %s, so its reactions would repeat finished calls for past inputs", other.Release.Label(), name),
-					fmt.Sprintf("give the reactions a StartAt, or add c.UnrelatedTo(%q) if it is another call", other.Release.Name))
-			}
-		}
-	}
-}
-
 func (d Description) hasCalls() bool { return len(d.outboxBeyond(Description{}, Call)) > 0 }
 
 // allCalls has the names of the calls, including those of conditions, as its keys.
@@ -216,9 +193,4 @@ func (d Description) outboxBeyond(other Description, kind Kind) (found []string)
 		}
 	}
 	return found
-}
-
-// sharesTopics reports whether one of two entities reads the other, or both read one topic.
-func (d Description) sharesTopics(other Description) bool {
-	return other.readsTopic(d.Topic) || slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Topic == other.Topic || other.readsTopic(r.Topic) })
 }

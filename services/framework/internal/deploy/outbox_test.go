@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
 
 // A new entity decides on all past inputs, so its handlers would start the calls that another entity has made.
@@ -19,17 +18,13 @@ func TestStartedCallsAreNotRepeatedByANewEntity(t *testing.T) {
 		}
 		return d
 	}
-	old, late := entity("billing", "billed", "call:charge"), entity("payments", "paid", "call:charge")
-	late.Reads[0].Start = new(time.Now())
+	old := entity("billing", "billed", "call:charge")
 	for i, test := range []struct {
 		added, other Description
 		want         string
 	}{
 		{entity("invoices", "billed", "call:charge"), old, `RenamedFrom("billing")`},
-		{entity("payments", "paid", "call:charge"), entity("billing", "billed"), "StartAt"},
 		{entity("payments", "paid", "call:charge"), old, ""},
-		{entity("payments", "paid", "call:mail"), entity("billing", "billed"), ""},
-		{late, entity("billing", "billed"), ""},
 	} {
 		findings := Compare(Program{
 			Components: []Component{{Release: test.added, Records: map[string]int64{"orders": 1}}},

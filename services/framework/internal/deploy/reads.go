@@ -59,22 +59,6 @@ func (c Component) hasRead(topic string) bool {
 	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.readsTopic(topic) })
 }
 
-// compareStarts rejects a reaction that is added to a deployed program, and would start calls for the whole history of a topic.
-// A first deployment passes, because its inputs may have been waiting for it. If only the directory knows the previous
-// release, nothing says which topics it has read.
-func (c *comparison) compareStarts(p Program) {
-	isDeployed := c.knowsPreviousRelease() || c.isNew() && p.hasRunWithout(c.Release.Name)
-	if !isDeployed || !c.Release.hasCalls() {
-		return
-	}
-	for _, r := range c.Release.Reads {
-		if count, isKnown := c.Records[r.Topic]; r.Start == nil && !c.hasRead(r.Topic) && (count > 0 || !isKnown) {
-			c.reject(fmt.Sprintf("the new reaction to %s would decide on the topic's past events, and may start calls for all of them", r.Input),
-				fmt.Sprintf("add c.StartAt(%q, %q, time.Now()) to skip them, or c.StartAt(%[1]q, %[2]q, time.Time{}) to decide on them", r.Topic, r.Type))
-		}
-	}
-}
-
 // reportPastEvents says what a new or changed reader makes of the stored events. No comparison can rule out that
 // another service, or this one under another name, has already made the calls for them.
 func (c *comparison) reportPastEvents(p Program) {

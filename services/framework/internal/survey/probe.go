@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
@@ -187,18 +188,19 @@ func (e *eventProbes) match(r *client.Record, applies func(*deploy.Probe) bool) 
 }
 
 // writerOf returns the service whose decisions are in a component's topic. That is the component itself
-// if it has appended any event.
-func (s *Survey) writerOf(ctx context.Context, d *Component) (writer string, err error) {
+// if it has appended any event. The records of calls and timers name no writer, so hasOutbox reports those.
+func (s *Survey) writerOf(ctx context.Context, d *Component) (writer string, hasOutbox bool, err error) {
 	if d.Release.Topic == "" {
-		return "", nil
+		return "", false, nil
 	}
 	retained, err := s.retained(ctx, d.Release.Topic)
 	if err != nil {
-		return "", err
+		return "", false, err
 	}
 	err = s.scan(ctx, retained, s.progress(d.Release.Topic, retained.end, retained.start), func(r *client.Record) error {
 		source, _ := r.LastHeader(event.HeaderSource)
 		_, isDecision := r.LastHeader("ce_" + OriginAttribute)
+		hasOutbox = hasOutbox || isDecision && outbox.IsInternal(r)
 		switch name, isService := strings.CutPrefix(string(source), event.Source("")); {
 		case isService && name == d.Writer:
 			writer = d.Release.Name
@@ -208,7 +210,7 @@ func (s *Survey) writerOf(ctx context.Context, d *Component) (writer string, err
 		}
 		return nil
 	})
-	return writer, err
+	return writer, hasOutbox, err
 }
 
 // progress returns a function that counts one record, and logs the progress of a long scan.

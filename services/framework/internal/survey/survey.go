@@ -80,16 +80,26 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 	if c.Past = shared.Releases(); len(c.Past) == 0 || !s.IsPlan { // A plan locks the directory only if the log says nothing.
 		shape = s.storedShape(d)
 	}
+	var hasLostCheckpoints bool
 	if c.Stored = deploy.ParseShape(shape).Conditions(); len(c.Past) == 0 {
 		// An operator may have created the topic for a new entity, so there only its records count.
 		if shape != "" || end.Events() > 0 || end != nil && d.Release.Topic == "" {
 			c.Past = append(c.Past, deploy.Earlier(c.Release, topic, shared.EarlierEvents(), shape))
 		}
-		if c.Writer, err = s.writerOf(ctx, d); err != nil {
+		var hasOutbox bool
+		c.Writer, hasOutbox, err = s.writerOf(ctx, d)
+		if err != nil {
 			return c, err
 		}
+		hasLostCheckpoints = len(c.Past) > 0 || c.Writer != "" || hasOutbox
 	} else if events := shared.EarlierEvents(); len(events) > 0 {
 		c.Past = slices.Insert(c.Past, 0, deploy.Earlier(c.Release, topic, events, ""))
+	}
+	if !hasLostCheckpoints {
+		c.Unstarted, err = n.unstarted(ctx)
+		if err != nil {
+			return c, err
+		}
 	}
 	if c.IsDeployed() && !s.IsPlan {
 		return c, nil
@@ -131,24 +141,6 @@ func RetentionOf(ctx context.Context, log *client.Client, topic string) (deploy.
 	default:
 		return deploy.Unlimited, err
 	}
-}
-
-// resolveStarts gives the component and its description the stored starts. A StartAt that reads the clock thus makes no new release.
-func (n *inspection) resolveStarts(c *deploy.Component) {
-	stored := n.checkpoints.Starts(n.component.Reactions, n.component.Starts)
-	for i := range c.Release.Reads {
-		read := &c.Release.Reads[i]
-		r := checkpoints.Reaction{Topic: read.Topic, Type: read.Type}
-		wanted, isDeclared := n.component.Starts[r]
-		start, found := checkpoints.EarliestStart(stored, r)
-		if isDeclared && found {
-			read.Start = new(start.UTC())
-		}
-		if isDeclared && wanted.After(start) {
-			c.KeptStarts = append(c.KeptStarts, read.Input)
-		}
-	}
-	n.component.StoredStarts = stored
 }
 
 // outsiders implements deploy.Program.Outsiders.
