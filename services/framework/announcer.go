@@ -18,7 +18,7 @@ import (
 
 const (
 	// announcePeriod is the longest time between two records of an instance. The console takes an instance for dead after three.
-	announcePeriod = 10 * time.Second
+	announcePeriod = checkpoints.AnnouncePeriod
 	// laggingPeriod takes its place while the service has work or a timer is overdue, so that the console keeps up.
 	laggingPeriod = 2 * time.Second
 	forgetAfter   = time.Hour // of an instance's silence

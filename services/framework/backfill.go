@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -9,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
 )
@@ -23,8 +22,9 @@ import (
 // returns Refuse, so no crash, rebuild or other instance repeats it. After any other error handle runs again later,
 // and the stream decides on nothing else until it has succeeded.
 //
-// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. Deploying a release without it
-// then ends the backfill for good, so a rollback does not run it again. Another name is another backfill.
+// The declaration can be deleted once Status.PendingBackfills is 0 on all instances. That ends the backfill for good,
+// unless the release then has the declarations of an earlier one and so may be a rollback. A backfill that has not
+// ended goes on when it is declared again. Another name is another backfill.
 func Backfill[S any](c *Entity[S], name string, handle func(d *Decider, s S) error) {
 	checkName("backfill", name, slices.ContainsFunc(c.backfills, func(b backfill) bool { return b.name == name }))
 	b := backfill{name: name, id: outbox.BackfillID(name)}
@@ -39,9 +39,12 @@ type backfill struct {
 	data     named
 }
 
-func (b *backfill) input(stream string) *Input {
+// input returns the backfill of one stream of a topic. Its correlation id is that stream's own, because a story
+// follows the id, and the calls and timers that the handler starts pass it on.
+func (b *backfill) input(topic, stream string) *Input {
 	return &Input{
-		Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: b.id, ID: b.id, Correlation: b.id, Data: b.data,
+		Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: b.id, ID: b.id,
+		Correlation: event.StepID(topic, b.id, stream), Data: b.data,
 	}
 }
 
@@ -55,6 +58,11 @@ func backfillEnd(id string) []outbox.Change {
 }
 
 type backfillHandler[S any] func(d *Decider, s S) error
+
+// anyBackfillHandler matches the backfillHandler of every type of state.
+type anyBackfillHandler interface{ isBackfill() }
+
+func (backfillHandler[S]) isBackfill() {}
 
 // decide runs the handler, unless the stream consists of records that other programs have written.
 func (handle backfillHandler[S]) decide(d *Decider, s S, id string) (Decision, error) {
@@ -83,7 +91,7 @@ func (c *Core) pendingBackfills(tx *state.Tx, stream string) (inputs []*Input) {
 			continue
 		}
 		if _, isTaken := tx.Cause(b.cause(stream)); !isTaken && c.version(tx, topic, stream) >= 0 && !c.isErased(tx, topic, stream) {
-			inputs = append(inputs, b.input(stream))
+			inputs = append(inputs, b.input(topic, stream))
 		}
 	}
 	return inputs
@@ -125,7 +133,8 @@ func (c *Core) finishBackfills(draft *Draft, taken []*Input, now time.Time) erro
 		if i == 0 && lendRecord(draft, b.id) {
 			continue
 		}
-		e, err := c.draftOutboxRecord(b.input(draft.Stream), draft.Stream, draft.Stream+"\x00"+b.id, backfillEnd(b.id))
+		in := b.input(c.definition.Topic, draft.Stream)
+		e, err := c.draftOutboxRecord(in, draft.Stream, draft.Stream+"\x00"+b.id, backfillEnd(b.id))
 		e.Time = now.UTC()
 		var wire client.Event
 		if err == nil {
@@ -161,23 +170,6 @@ func lendRecord(draft *Draft, cause string) bool {
 		record.Extensions = slices.Delete(record.Extensions, i, i+1)
 	}
 	return true
-}
-
-// backfillEndings returns the entries that end the finished backfills which this release does not declare. Its new
-// streams do not record that they need none of those, so an instance that has the declaration would take them for old ones.
-//
-// An instance that only restarts ends nothing. It may be an old one in a rollout, whose new streams need the backfill.
-func (l *sharedLog) backfillEndings(partitions int32, identity string) (entries []checkpoints.Entry) {
-	if last := l.Instance(identity); last.Release == l.release.Release.ID() && last.Build == cmp.Or(l.definition.build, ownBuild()) {
-		return nil
-	}
-	finished, _ := l.Backfills(partitions)
-	for _, name := range finished {
-		if !slices.Contains(l.definition.declared.Backfills, name) {
-			entries = append(entries, checkpoints.Entry{Backfill: &checkpoints.Backfill{Name: name, Ended: true}})
-		}
-	}
-	return entries
 }
 
 // confirmBackfills returns errConflict if one of a draft's backfills has ended. The instance may have folded a stream of

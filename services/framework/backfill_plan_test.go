@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
@@ -47,6 +49,9 @@ func bonusRelease(g *gym, failing string) auction {
 	}})
 }
 
+// laterRelease has no backfill, and differs from the first release in its declarations.
+func laterRelease(g *gym) auction { return g.release(gymRelease{version: 2}) }
+
 func (g *gym) expectBonuses(want ...string) {
 	g.t.Helper()
 	time.Sleep(10 * time.Second)
@@ -61,8 +66,8 @@ func (g *gym) expectBonuses(want ...string) {
 
 func TestFinishedBackfillStaysFinished(t *testing.T) {
 	withGym(t, func(g *gym) {
-		with, without := bonusRelease(g, ""), g.release(gymRelease{})
-		g.must(g.deploy(0, without, false))
+		with, without := bonusRelease(g, ""), laterRelease(g)
+		g.must(g.deploy(0, g.release(gymRelease{}), false))
 		g.command(0, "old", "visit", 0)
 		g.roll(with, false)
 		g.expectBonuses("old")
@@ -103,23 +108,62 @@ func TestRestartOfAnOldInstanceEndsNoBackfill(t *testing.T) {
 	})
 }
 
-func TestRestartOfASessionEndsNoBackfill(t *testing.T) {
-	for _, isRestart := range []bool{false, true} {
-		with, without := bonusRelease(&gym{}, "").components(nil)[0].Definition(), (&gym{}).release(gymRelease{}).components(nil)[0].Definition()
-		release := &admission{Release: without.declared, recorded: make(chan struct{})}
-		if isRestart {
-			close(release.recorded)
-		}
-		l := &sharedLog{env: &env{definition: &without, release: release}, Log: checkpoints.NewLog()}
-		for _, entry := range []checkpoints.Entry{{Release: &without.declared}, {Release: &with.declared}, {Backfill: &checkpoints.Backfill{Name: "bonus"}}} {
-			record, err := entry.Record("gym-checkpoints")
-			succeed(t, err)
-			l.Apply(record)
-		}
-		if ends := slices.ContainsFunc(l.releaseEntries(1, "new"), func(e checkpoints.Entry) bool { return e.Backfill != nil }); ends == isRestart {
-			t.Errorf("restart: %t, but the backfill ends: %t", isRestart, ends)
-		}
+func TestRollbackEndsNoBackfill(t *testing.T) {
+	for name, rollBack := range map[string]func(g *gym, first auction){
+		"in the same directory": func(g *gym, first auction) { g.must(g.deploy(0, first, true)) },
+		"built again, with an empty directory": func(g *gym, first auction) {
+			first.build = "reverted"
+			g.must(g.deploy(0, first, false))
+		},
+		"followed by a fix of the old code": func(g *gym, first auction) {
+			g.must(g.deploy(0, first, true))
+			g.must(g.deploy(0, laterRelease(g), true))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGym(t, func(g *gym) {
+				with, first := bonusRelease(g, ""), g.release(gymRelease{})
+				g.must(g.deploy(0, first, false))
+				g.command(0, "ann", "visit", 0)
+				g.must(g.deploy(0, with, true))
+				g.expectBonuses("ann")
+				g.expectPlan(first, "status 0", "backfill bonus has finished, but does not end")
+				rollBack(g, first)
+				g.command(0, "bea", "visit", 0)
+				g.must(g.deploy(0, with, true))
+				g.expectBonuses("ann", "bea")
+			})
+		})
 	}
+}
+
+func TestEachStreamOfABackfillHasItsOwnCorrelationID(t *testing.T) {
+	withGym(t, func(g *gym) {
+		g.must(g.deploy(0, g.release(gymRelease{}), false))
+		g.command(0, "ann", "visit", 0)
+		g.command(0, "bea", "visit", 0)
+		g.must(g.deploy(0, g.release(gymRelease{free: 1, declare: func(c *Entity[gymMember]) {
+			later := NewTimer(c, "later", func(d *Decider, _ gymMember, id string) error { return d.Append(gymCancelled{id}) })
+			Backfill(c, "bonus", func(d *Decider, _ gymMember) error {
+				later.Start(d, d.Now(), d.InputID())
+				return nil
+			})
+		}}), true))
+		g.command(0, "new", "visit", 0)
+		g.command(0, "newer", "visit", 0)
+		g.expectBonuses("backfill:bonus", "backfill:bonus")
+		end, err := g.log.EndOffsets(g.t.Context(), "gym")
+		g.must(err)
+		streams := map[string]string{}
+		g.must(g.log.Replay(g.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+			id, _ := r.Header(event.HeaderCorrelation)
+			if other, isUsed := streams[string(id)]; isUsed && other != string(r.Key) {
+				g.t.Errorf("the streams %s and %s share the correlation id %q", other, r.Key, id)
+			}
+			streams[string(id)] = string(r.Key)
+			return nil
+		}}))
+	})
 }
 
 func TestStoppedBackfillGoesOn(t *testing.T) {
@@ -141,7 +185,7 @@ func TestStoppedBackfillGoesOn(t *testing.T) {
 func TestDraftOfAnEndedBackfillIsDiscarded(t *testing.T) {
 	d := bonusRelease(&gym{}, "").components(nil)[0].Definition()
 	w := &streamWriter{env: &env{definition: &d}, shared: &sharedLog{Log: checkpoints.NewLog()}}
-	draft := &Draft{backfills: takenBackfills{inputs: []*Input{d.backfills[0].input("a")}}}
+	draft := &Draft{backfills: takenBackfills{inputs: []*Input{d.backfills[0].input("gym", "a")}}}
 	succeed(t, w.confirmBackfills(t.Context(), draft))
 	record, err := checkpoints.Entry{Backfill: &checkpoints.Backfill{Name: "bonus", Ended: true}}.Record("gym-checkpoints")
 	succeed(t, err)

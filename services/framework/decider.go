@@ -66,7 +66,7 @@ func inputID(in *event.StoredEvent) string {
 		return cmp.Or(data.id, in.ID)
 	case named:
 		switch data.value.(type) {
-		case dueTimer, callResponse:
+		case dueTimer, callResponse, anyBackfillHandler:
 		default:
 			return in.Correlation
 		}

@@ -13,7 +13,7 @@ import (
 
 // declare records the release and its new reactions. It must run
 // before the instance is ready, and before it follows the checkpoints.
-func (l *sharedLog) declare(ctx context.Context, partitions int32, identity string) error {
+func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
 	var entries []checkpoints.Entry
 	d, recorded := l.definition, l.Reactions()
 	for _, r := range d.reactions() {
@@ -38,15 +38,18 @@ func (l *sharedLog) declare(ctx context.Context, partitions int32, identity stri
 		}
 	}
 	// The release comes last, so that the log has the reactions of each recorded release.
-	return l.awaitPublished(ctx, append(entries, l.releaseEntries(partitions, identity)...))
+	return l.awaitPublished(ctx, append(entries, l.releaseEntries()...))
 }
 
 // releaseEntries returns the entries that make the release the last one to have started, unless it needs none.
-func (l *sharedLog) releaseEntries(partitions int32, identity string) []checkpoints.Entry {
+func (l *sharedLog) releaseEntries() (entries []checkpoints.Entry) {
 	if !l.release.isMissingFrom(l.Releases()) {
 		return nil
 	}
-	return append(l.backfillEndings(partitions, identity), checkpoints.Entry{Release: &l.release.Release})
+	for _, name := range l.release.EndingBackfills() {
+		entries = append(entries, checkpoints.Entry{Backfill: &checkpoints.Backfill{Name: name, Ended: true}})
+	}
+	return append(entries, checkpoints.Entry{Release: &l.release.Release})
 }
 
 // tracked returns the reactions that have tracks: the zero one, which stands for most, and the added ones.

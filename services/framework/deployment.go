@@ -34,6 +34,8 @@ type admission struct {
 	starts   map[reaction]time.Time // see checkpoints.Log.Starts
 	recorded chan struct{}          // closed once the log has its declarations
 	siblings []*admission           // whose reactions may be new
+	// isRestart says that the release has passed only for this instance, which has been running it.
+	isRestart bool
 }
 
 func newDeployment(config Config, definitions []Definition, shared bool) *deployment {
@@ -123,6 +125,7 @@ func (d *deployment) check(ctx context.Context) error {
 			changed = append(changed, r)
 		}
 		for _, f := range results[i] {
+			r.isRestart = r.isRestart || f.IsRestart
 			d.survey.Logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Summary())
 		}
 	}
@@ -168,11 +171,12 @@ func (r *admission) isRecorded() bool {
 }
 
 // isMissingFrom reports whether the release has to be added to the recorded ones. A session that only
-// restarts has not been checked again, so it must not make its release the last one to have started.
+// restarts has not been checked again, so it must not make its release the last one to have started. Nor must an
+// instance that has passed as a restart, because the last release starts everywhere without a check.
 func (r *admission) isMissingFrom(recorded []deploy.Description) bool {
 	id := r.Release.ID()
 	place := slices.IndexFunc(recorded, func(d deploy.Description) bool { return d.ID() == id })
-	return place < 0 || place < len(recorded)-1 && !r.isRecorded()
+	return place < 0 || place < len(recorded)-1 && !r.isRecorded() && !r.isRestart
 }
 
 // awaitSiblings marks the release as recorded, and waits until the program's new reactions are too. Old

@@ -30,7 +30,7 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
 		func() error { return s.shared.resetAfterLoss(ctx) },
-		func() error { return s.shared.declare(ctx, s.partitions.Load(), identity) },
+		func() error { return s.shared.declare(ctx, s.partitions.Load()) },
 		func() error { s.announcer.start(identity); return nil },
 		func() error { return s.release.awaitSiblings(ctx) },
 		func() error { return s.store.prepare(ctx) },

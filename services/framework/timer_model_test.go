@@ -85,6 +85,7 @@ func leases(isDivided bool) auction {
 		})
 		Command(c, "step", decide)
 		On(c, "mail", "", nil, decide)
+		c.StartAt("mail", "", time.Time{})
 		return []Component{c}
 	}}
 }

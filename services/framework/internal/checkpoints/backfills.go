@@ -9,8 +9,8 @@ import (
 // may still create streams that need it.
 type Backfill struct {
 	Name string `json:"name"`
-	// Ended says instead that no stream takes the backfill any more. The first instance that changes to a release without
-	// the declaration, after the backfill has finished in all partitions, writes that before it creates a stream.
+	// Ended says instead that no stream takes the backfill any more. The first instance of a release that ends it
+	// writes that before it creates a stream; see deploy.Component.EndingBackfills.
 	Ended bool `json:"ended,omitempty"`
 }
 

@@ -15,6 +15,9 @@ const (
 	instanceHeader = "stela-instance"
 )
 
+// AnnouncePeriod is the longest time between two records of an instance, which counts as dead after three.
+const AnnouncePeriod = 10 * time.Second
+
 // These are the values of Instance.State.
 const (
 	Ready      = "ready"
@@ -101,6 +104,22 @@ func (l *Log) Instance(id string) Instance {
 		return Instance{}
 	}
 	return *entry.Instance
+}
+
+// RanUntil returns when an instance has stopped running a release, or the zero time if its last record names another.
+// For an instance that has not signed off, it returns the time from which its silence shows that it is gone.
+func (l *Log) RanUntil(id, release string) time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last := l.instances[id]
+	var entry Entry
+	if json.Unmarshal(last.value, &entry) != nil || entry.Instance == nil || entry.Instance.Release != release {
+		return time.Time{}
+	}
+	if entry.Instance.State == Stopped {
+		return last.time
+	}
+	return last.time.Add(3 * AnnouncePeriod)
 }
 
 // Running returns the instances that have written their record since a time, and have not stopped.

@@ -34,6 +34,7 @@ type Log struct {
 	settled     []Truncation
 	events      map[string]deploy.Members
 	releases    []deploy.Description
+	deployedAt  time.Time // of the last release
 	backfills   map[string]backfillProgress
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
 	length      TopicLength      // the newest one
@@ -85,6 +86,7 @@ func (l *Log) Apply(r *client.Record) {
 	if entry.Release != nil {
 		id := entry.Release.ID()
 		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
+		l.deployedAt = r.Time
 	}
 	if entry.Backfill != nil {
 		l.applyBackfill(entry.Backfill, entry.Partition)
@@ -135,6 +137,13 @@ func (l *Log) Releases() []deploy.Description {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.releases)
+}
+
+// DeployedAt returns when the last of the Releases was recorded.
+func (l *Log) DeployedAt() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.deployedAt
 }
 
 // EarlierEvents returns the members of each event type that version 0.4 has recorded.

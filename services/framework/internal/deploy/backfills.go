@@ -19,8 +19,11 @@ func (c *comparison) compareBackfills() {
 		}
 		c.noteIf(&Probe{Effect: name, Fact: Unfilled}, "backfill %s has streams to go through", name)
 	}
-	for _, name := range c.FinishedBackfills {
-		if !slices.Contains(c.Release.Backfills, name) {
+	for _, name := range c.droppedBackfills() {
+		if c.isRollback() {
+			c.note("backfill %s has finished, but does not end, because this release may be a rollback; "+
+				"if it is declared again, it also runs for the streams that were created in between", name)
+		} else {
 			c.note("backfill %s has finished, and this release ends it for good", name)
 		}
 	}
@@ -29,4 +32,26 @@ func (c *comparison) compareBackfills() {
 			c.noteIf(&Probe{Effect: name, Fact: Unfilled}, "backfill %s is no longer declared, so it leaves out the streams that it has not reached", name)
 		}
 	}
+}
+
+// EndingBackfills returns the backfills that the release ends. Its new streams do not record that they need none of
+// those, so an instance that has the declaration would take them for old ones.
+//
+// The streams of an earlier release do need them, so neither a rollback nor an old instance that restarts ends one.
+func (c Component) EndingBackfills() []string {
+	if c.isRollback() {
+		return nil
+	}
+	return c.droppedBackfills()
+}
+
+// droppedBackfills returns the finished backfills that the previous release has declared, and this one does not. A fix
+// that follows a rollback has none, although it lacks the declaration too.
+func (c Component) droppedBackfills() []string {
+	if len(c.Past) == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(c.latest().Backfills), func(name string) bool {
+		return !slices.Contains(c.FinishedBackfills, name) || slices.Contains(c.Release.Backfills, name)
+	})
 }

@@ -2,6 +2,7 @@ package deploy
 
 import (
 	"slices"
+	"time"
 )
 
 // A Program is a release with all that is known about its past.
@@ -21,6 +22,11 @@ type Component struct {
 	Release Description
 	// Past has the earlier releases in the order of their last starts. It is empty for a new component.
 	Past []Description
+	// DeployedAt is when the last release of an outsider was recorded.
+	DeployedAt time.Time
+	// RanUntil is when the starting instance has stopped running this release. It is zero if the instance's directory is
+	// new or has had another release last, and in a plan.
+	RanUntil time.Time
 	// Writer is the service whose decisions are in the component's topic, or "" if none is known.
 	Writer string
 	// Trimmed says that a folded topic has lost its oldest events.
@@ -190,7 +196,7 @@ func (p Program) HasRunBefore() bool {
 // Rollback returns why the releases that started last would be rejected once the program has run, and false if none
 // has started. A finding with a probe holds once matching events are stored.
 func Rollback(p Program) (results []Findings, found bool) {
-	back := Program{Components: slices.Clone(p.Components)}
+	back := Program{Components: slices.Clone(p.Components), Outsiders: p.Outsiders}
 	for i, c := range p.Components {
 		if found = found || len(c.Past) > 0; len(c.Past) == 0 {
 			back.Components[i] = Component{}

@@ -129,7 +129,11 @@ func TestWriterGivesUpAMember(t *testing.T) {
 	for releases, want := range map[string]Verdict{"x tax, x -tax": Rejected, "x, x tax, x -call:a": Rejected, "x, x tax, x": Refold, "x, x y": Refold, "x y tax, x -y tax": Refold} {
 		together := Compare(Program{Components: []Component{history(releases), reader}})
 		apart := Compare(Program{Components: []Component{history(releases)}, Outsiders: func() []Component { return []Component{reader} }})
-		if slices.Concat(together...).Confirmed().Verdict() != want || apart[0].Confirmed().Verdict() != want {
+		wantApart := want
+		if history(releases).isRollback() { // Inside a program, the stored events decide.
+			wantApart = Rejected
+		}
+		if slices.Concat(together...).Confirmed().Verdict() != want || apart[0].Confirmed().Verdict() != wantApart {
 			t.Errorf("%s: got %v in one program and %v in two, want %s", releases, together, apart, want)
 		}
 	}

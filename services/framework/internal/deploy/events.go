@@ -83,7 +83,10 @@ func (c Component) givenUp(r Read) Members {
 	}
 	return slices.DeleteFunc(r.Members.without(now.Members), func(member string) bool {
 		wasWritten := slices.ContainsFunc(c.Past, func(old Description) bool { return old.Events[r.Type].Members.Has(nameOf(member)) })
-		return isOptional(member) || !wasWritten && !isRetired(c.Release.Retired, r.Type, member)
+		isNil := slices.ContainsFunc(r.Pointers, func(pointer string) bool {
+			return isWithin(nameOf(member), pointer) && !now.Members.Has(pointer)
+		})
+		return isOptional(member) || isNil || !wasWritten && !isRetired(c.Release.Retired, r.Type, member)
 	})
 }
 
@@ -101,15 +104,25 @@ func (c *comparison) compareOutsideReaders(p Program) {
 		for _, reader := range p.Outsiders() {
 			r, _ := reader.Release.read(in)
 			for _, member := range c.givenUp(r) {
-				text := fmt.Sprintf("%s in another program reads the member %s of %s, which new events lack", reader.Release.Label(), nameOf(member), in)
-				if c.isRollback() {
-					c.note("%s", text)
-				} else if lost.Has(nameOf(member)) && !c.isUnrelatedTo(reader.Release.Name) {
-					c.reject(text, fmt.Sprintf("first deploy that reader without the field or with the tag `json:\",omitempty\"`, or add c.UnrelatedTo(%q) if it no longer runs", reader.Release.Name))
+				if lost.Has(nameOf(member)) && !c.isUnrelatedTo(reader.Release.Name) {
+					c.rejectForReader(reader, in, member)
 				}
 			}
 		}
 	}
+}
+
+// rejectForReader rejects a release that lacks a member, unless the instance has been running that release since the
+// reader's began. It then only restarts during a rollout, and the reader gets no events that it did not get before.
+func (c *comparison) rejectForReader(reader Component, in Input, member string) {
+	text := fmt.Sprintf("%s in another program reads the member %s of %s, which new events lack",
+		reader.Release.Label(), nameOf(member), in)
+	if c.RanUntil.After(reader.DeployedAt) {
+		c.add(Finding{Text: text, IsRestart: true})
+		return
+	}
+	c.reject(text, fmt.Sprintf("first deploy that reader without the field or with the tag `json:\",omitempty\"`, "+
+		"or add c.UnrelatedTo(%q) if it no longer runs", reader.Release.Name))
 }
 
 // reportOutsideReadersOf names the programs that read a replaced event type, and not the one that replaces it.

@@ -34,6 +34,8 @@ type Finding struct {
 	If *Probe
 	// RollbackLimit is what the finding means for the way back to the previous release, or "".
 	RollbackLimit string
+	// IsRestart says that the change passes only because the instance has been running the release already.
+	IsRestart bool
 }
 
 // Summary returns the text with its evidence.

@@ -52,6 +52,9 @@ func (s *Survey) Compare(ctx context.Context) (program deploy.Program, results [
 		outsiders, err = s.outsiders(ctx)
 		return outsiders
 	})
+	if s.IsPlan {
+		program.Outsiders() // The verdict on a rollback needs them later, when an error could not be returned.
+	}
 	results = deploy.Compare(program)
 	for i := 0; i < len(results) && err == nil; i++ {
 		results[i], err = inspections[i].confirm(ctx, results[i])
@@ -103,6 +106,9 @@ func (n *inspection) past(ctx context.Context) (c deploy.Component, err error) {
 	}
 	if c.IsDeployed() && !s.IsPlan {
 		return c, nil
+	}
+	if !s.IsPlan {
+		c.RanUntil = shared.RanUntil(s.identity(d), c.Release.ID())
 	}
 	for _, topic := range d.FoldedTopics {
 		retained, err := s.retained(ctx, topic)
@@ -161,7 +167,7 @@ func (s *Survey) outsiders(ctx context.Context) (components []deploy.Component, 
 		if len(past) == 0 {
 			continue
 		}
-		c := deploy.Component{Release: past[len(past)-1], Past: past}
+		c := deploy.Component{Release: past[len(past)-1], Past: past, DeployedAt: shared.DeployedAt()}
 		if c.Release.Topic != "" {
 			retained, err := s.retained(ctx, c.Release.Topic)
 			if err != nil && !client.IsDenied(err) {
@@ -231,14 +237,31 @@ func (s *Survey) countRecords(ctx context.Context, reads []deploy.Read) map[stri
 	return counts
 }
 
+// directory returns the configuration of a component's directory, and whether that has a state.
+func (s *Survey) directory(d *Component) (config state.Config, exists bool) {
+	config = s.Data
+	config.ReadOnly = true
+	if s.Shared {
+		config.Dir = filepath.Join(config.Dir, d.Release.Name)
+	}
+	return config, config.FS != nil && state.Exists(config.FS, config.Dir)
+}
+
+// identity returns the id of the instance that has run in a component's directory, or "".
+func (s *Survey) identity(d *Component) string {
+	config, exists := s.directory(d)
+	if !exists {
+		return ""
+	}
+	id, _ := state.Identity(config) // The session reports a directory that cannot be read.
+	return id
+}
+
 // storedShape returns the shape in a component's directory, or "". The session reports a directory
 // that cannot be opened.
 func (s *Survey) storedShape(d *Component) (shape string) {
-	config := s.Data
-	if config.ReadOnly = true; s.Shared {
-		config.Dir = filepath.Join(config.Dir, d.Release.Name)
-	}
-	if d.Release.Rows == "" || config.FS == nil || !state.Exists(config.FS, config.Dir) {
+	config, exists := s.directory(d)
+	if d.Release.Rows == "" || !exists {
 		return ""
 	}
 	database, err := state.Open(config)
