@@ -143,7 +143,9 @@ func TestEachStreamOfABackfillHasItsOwnCorrelationID(t *testing.T) {
 		g.command(0, "ann", "visit", 0)
 		g.command(0, "bea", "visit", 0)
 		g.must(g.deploy(0, g.release(gymRelease{free: 1, declare: func(c *Entity[gymMember]) {
-			later := NewTimer(c, "later", func(d *Decider, _ gymMember, id string) error { return d.Append(gymCancelled{id}) })
+			later := NewTimer(c, "later", func(d *Decider, _ gymMember, id string) error {
+				return d.Append(gymCancelled{id})
+			})
 			Backfill(c, "bonus", func(d *Decider, _ gymMember) error {
 				later.Start(d, d.Now(), d.InputID())
 				return nil

@@ -12,7 +12,8 @@ func lotsThatTip[W any]() auction {
 	return release
 }
 
-// deployReader records a program that reads the tips as R. It borrows the second place, and gives it back with its directory.
+// deployReader records a program that reads the tips as R. It borrows the second place, and gives it back
+// with its directory.
 func deployReader[R any](g *gym) {
 	g.t.Helper()
 	release := tippingLots[tip, R]()

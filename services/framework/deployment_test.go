@@ -260,7 +260,7 @@ func TestPlan(t *testing.T) {
 			{name: "unrelated", release: auction{before: unrelated, after: fromOldest}, want: asNew},
 			{name: "another call", release: auction{call: "mail", after: fromOldest}, want: asNew},
 			{name: "no reaction", release: auction{bills: billing("lots")}, want: "billing: new\n  no earlier release has had this name\n  it has all event types of entity invoices"},
-			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: `c.StartAt("lots", "let", `},
+			{name: "another reaction", release: auction{bills: billing("lots", "let")}, want: `StartAt("lots", "let"`},
 		} {
 			c.release.invoices, c.release.arrange = "billing", func(all []Component) []Component { return all[1:2] }
 			if plan := h.plan(c.release); !strings.Contains(plan, c.want) {

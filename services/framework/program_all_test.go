@@ -27,6 +27,7 @@ type pantry struct {
 func newPantry() pantry {
 	pots := jars("pots")
 	framework.On(pots, "jars", "jar.filled", nil, func(d *framework.Decider, _, e jar) error { return d.Append(e) })
+	pots.StartAt("jars", "jar.filled", time.Time{})
 	return pantry{components: []framework.Component{pots, jars("jars")}}
 }
 

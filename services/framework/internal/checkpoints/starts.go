@@ -17,8 +17,8 @@ func (l *Log) Starts(reactions []Reaction, declared map[Reaction]time.Time) map[
 		start := stored.Time
 		switch {
 		case len(recorded) == 0 && wanted.IsZero():
-			// The shared track begins at the oldest record, so the reaction needs no track of its own. If the checkpoints
-			// are lost, such a track would also ignore how far the directory has come.
+			// The shared track begins at the oldest record, so the reaction needs no track of its own. If the
+			// checkpoints are lost, such a track would also ignore how far the directory has come.
 			continue
 		case !hasBegun && isDeclared:
 			start, starts[r] = wanted, wanted
