@@ -106,7 +106,6 @@ func (c *connection) run() {
 	c.workers.Wait()
 	c.endFetchSession()
 	c.endShareSessions()
-	c.quota.abandonTurn()
 }
 
 // close closes the connection; run returns soon after.
@@ -228,6 +227,10 @@ func (c *connection) startHandler(api *api, h header) error {
 	if r.reserved, r.body, err = c.readBody(); err != nil {
 		r.release()
 		return fmt.Errorf("read %s: %w", api.name, err)
+	}
+	if c.hasGivenUp() {
+		r.release()
+		return net.ErrClosed
 	}
 	c.mu.Lock()
 	c.busy = true

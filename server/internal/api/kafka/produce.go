@@ -115,7 +115,7 @@ func (c *connection) produce(api *api, h header) error {
 		return fmt.Errorf("produce version %d: %w", h.version, err)
 	}
 	if p.quota != nil {
-		response.throttle = p.quota.throttleProduce(size)
+		response.throttle = p.quota.throttleProduce(size, response.acks != 0)
 	}
 	response.readAt = time.Now()
 	c.setDeadline(response)
@@ -159,9 +159,7 @@ func (p *produceDecoder) decode() error {
 		return err
 	}
 	if quotas := p.connection.server.quotas(); quotas != nil {
-		if p.quota, err = p.connection.awaitProduceTurn(quotas, clientID); err != nil {
-			return err
-		}
+		p.quota = p.connection.startProduceQuota(quotas, clientID)
 	}
 	if err := p.tags(); err != nil {
 		return err
@@ -182,6 +180,11 @@ func (p *produceDecoder) decode() error {
 	}
 	p.response.acks = int16(binary.BigEndian.Uint16(fixed))
 	p.response.timeout = produceTimeout(int32(binary.BigEndian.Uint32(fixed[2:])))
+	if p.quota != nil {
+		if err := p.quota.awaitProduceTurn(p.response.acks != 0); err != nil {
+			return err
+		}
+	}
 	topics, err := p.arrayLength(p.minBytes(2, 4))
 	if err != nil {
 		return err
@@ -268,7 +271,9 @@ func (p *produceDecoder) partition(topic *producedTopic, remaining int) error {
 			p.withdrawLastBatch(err)
 		}
 	}
-	if p.reserved >= transactionalBatchBytes || p.reserved >= produceBatchBytes && !p.transactional {
+	// A client's departure shows only behind its data, so a request that may have waited is read in whole first.
+	isDue := p.reserved >= transactionalBatchBytes || p.reserved >= produceBatchBytes && !p.transactional
+	if isDue && !p.connection.mayHaveWaited() {
 		p.submitBatches()
 	}
 	return nil
@@ -389,6 +394,11 @@ func checkBatch(b record.Batch, version int16) error {
 // submitBatches passes the collected batches to the broker, which may block, and releases their memory
 // reservation.
 func (p *produceDecoder) submitBatches() {
+	if p.response.acks != 0 && p.connection.hasGivenUp() {
+		for len(p.batches) > 0 {
+			p.withdrawLastBatch(apierr.ErrTimedOut)
+		}
+	}
 	if len(p.batches) > 0 {
 		p.send(p.batches)
 		clear(p.batches)

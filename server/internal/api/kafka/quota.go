@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/internal/partitions/broker"
 	"github.com/stela-db/stela/server/internal/security/access"
@@ -18,15 +19,15 @@ import (
 // meanwhile, and a Produce that arrives earlier waits unread. The quota still holds, because each throttle time covers all that the
 // connections have sent so far. A Fetch can be answered without records, so consumers get their turns from access.Meters.Admit.
 //
+// A new connection never waits, because no response has told it why. Its client would time out and send the request again.
+// A client that gives up on a request that does wait closes its connection, and the node then drops the request.
+//
 // A muted connection is one that looks busy with a request: its next request waits unread, and a timer ends that. So requests pay
 // nothing for it, and a muted connection costs no more than an idle one.
 
 const (
 	// maxMute bounds how long a request other than Produce waits unread.
 	maxMute = 30 * time.Second
-	// maxInherited bounds how long a new producer waits for the throttle time of one that has disconnected. No response has announced
-	// that wait, so it must end before the request times out, which takes 20 s in franz-go and 30 s in most other clients.
-	maxInherited = 15 * time.Second
 	// maxAnnounced bounds the throttle time in answers. Clients keep to it, whatever happens to the quota meanwhile.
 	maxAnnounced = 5 * time.Minute
 )
@@ -42,6 +43,8 @@ type quotaUse struct {
 
 	produceLimit access.Limit // under which produceTurn was set
 	produceTurn  time.Time    // before which no Produce is read
+	turnIsTold   bool         // The request that set produceTurn gets a response.
+	hasExceeded  bool         // The connection has been throttled at some time, so its requests may have waited.
 
 	started   time.Time     // since when the request keeps a core busy; zero: it does not
 	took      time.Duration // for how long it did before
@@ -74,7 +77,7 @@ func (u *quotaUse) add(t access.QuotaType, used float64) (wait time.Duration) {
 	server := u.connection.server
 	if wait = server.meters.Add(&u.limits[t], used); wait > 0 {
 		server.metrics.Throttled(t.String()).Observe(wait)
-		u.throttled = max(u.throttled, wait)
+		u.throttled, u.hasExceeded = max(u.throttled, wait), true
 	}
 	return wait
 }
@@ -150,42 +153,45 @@ func (c *connection) startProduceQuota(quotas *access.Quotas, clientID []byte) *
 }
 
 // throttleProduce counts a Produce request, sets the connection's next turn and returns the throttle time for the answer.
-func (u *quotaUse) throttleProduce(bytes int) int32 {
+func (u *quotaUse) throttleProduce(bytes int, getsResponse bool) int32 {
 	if wait := u.add(access.ProducerByteRate, float64(bytes)); wait > 0 {
-		u.produceTurn = time.Now().Add(min(wait, maxAnnounced))
+		u.produceLimit = u.limits[access.ProducerByteRate]
+		u.produceTurn, u.turnIsTold = time.Now().Add(min(wait, maxAnnounced)), getsResponse
 	}
 	u.addTime()
 	return u.milliseconds()
 }
 
 // awaitProduceTurn waits until the connection may produce again, or its quota is changed. An error closes the connection.
-func (c *connection) awaitProduceTurn(quotas *access.Quotas, clientID []byte) (*quotaUse, error) {
-	for quotas != nil {
-		u := c.startProduceQuota(quotas, clientID)
-		if limit := &u.limits[access.ProducerByteRate]; *limit != u.produceLimit {
-			u.abandonTurn()
-			u.produceLimit, u.produceTurn = *limit, time.Now().Add(min(c.server.meters.Abandoned(limit), maxInherited))
-		}
+//
+// A client that wants no responses cannot be told its turn, but neither can it time out. So its requests wait, and are
+// stored even if it has left, as in Kafka.
+func (u *quotaUse) awaitProduceTurn(getsResponse bool) error {
+	c := u.connection
+	for u.produceLimit == u.limits[access.ProducerByteRate] && (u.turnIsTold || !getsResponse) {
 		wait := time.Until(u.produceTurn)
 		if wait <= 0 {
-			return u, nil
+			return nil
 		}
-		if sleep.For(c.ctx, min(wait, time.Second)) != nil {
-			return nil, net.ErrClosed
+		if getsResponse && c.hasGivenUp() || sleep.For(c.ctx, min(wait, time.Second)) != nil {
+			return net.ErrClosed
 		}
 		c.reader.bytesBeforeDeadline = 0 // The wait does not count against the client's time to send the request.
-		quotas = c.server.quotas()
+		quotas := c.server.quotas()
+		if quotas == nil {
+			return nil
+		}
+		c.startQuota(quotas, u.clientID)
 	}
-	return nil, nil
+	return nil
 }
 
-// abandonTurn leaves the rest of a producer's throttle time to the quota's new connections. Otherwise a program that connects for
-// each batch would never be slowed down.
-func (u *quotaUse) abandonTurn() {
-	if u != nil {
-		u.connection.server.meters.Abandon(&u.produceLimit, time.Until(u.produceTurn))
-	}
-}
+// mayHaveWaited reports whether a quota may have held back the connection's present request.
+func (c *connection) mayHaveWaited() bool { return c.quota != nil && c.quota.hasExceeded }
+
+// hasGivenUp reports whether the client of a request that may have waited has closed its connection. The client takes
+// that request for failed, and has probably sent it again. Other connections are spared the system call.
+func (c *connection) hasGivenUp() bool { return c.mayHaveWaited() && network.PeerHasClosed(c.conn) }
 
 // mute makes the connection's next request wait. It is called with the mutex held.
 func (c *connection) mute(wait time.Duration) {

@@ -42,7 +42,7 @@ func TestQuotas(t *testing.T) {
 	}
 	throttled("a small batch", produce(100), 0, 0)
 	throttled("a large batch", produce(300_000), 1, 500)
-	throttled("another connection, which waits for both batches", produce(300_000), 9_200, 10_750)
+	throttled("another connection, which is told of both batches", produce(300_000), 9_200, 10_750)
 
 	limit("consumer_byte_rate", 1000)
 	fetch := func() *kmsg.FetchResponse {

@@ -102,7 +102,7 @@ func TestMutedConnection(t *testing.T) {
 	})
 }
 
-// TestProducerAboveItsQuota: a new connection waits for the throttle time of one that was closed, but not until its request times out.
+// TestProducerAboveItsQuota: a new connection does not wait for the throttle time of another one, and a wait ends with its quota.
 func TestProducerAboveItsQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		anonymous := access.QuotaEntity{User: access.NamedEntity("ANONYMOUS")}
@@ -111,26 +111,25 @@ func TestProducerAboveItsQuota(t *testing.T) {
 		_, dial, stop := changingQuotaServer(t, quotas.Load)
 		defer stop()
 		start := time.Now()
-		produce := func() (throttle uint32, err error) {
-			conn := dial("10.0.0.1")
-			defer synctest.Wait() // until the server has noticed
-			defer conn.Close()
+		produce := func(conn net.Conn) (throttle int64) {
 			send(t, conn, keyProduce, 7, 0, emptyProduce())
-			response, err := receiveResponse(conn)
-			if err != nil {
-				return 0, err
-			}
-			return binary.BigEndian.Uint32(response[len(response)-4:]), nil
+			response := receive(t, conn)
+			return int64(binary.BigEndian.Uint32(response[len(response)-4:]))
 		}
-		if throttle, err := produce(); err != nil || throttle != 210_000 { // for 22 bytes
-			t.Errorf("the first request: a throttle time of %d ms, %v", throttle, err)
+		conn := dial("10.0.0.1")
+		if throttle := produce(conn); throttle != 210_000 { // for 22 bytes
+			t.Errorf("the first request: a throttle time of %d ms", throttle)
 		}
-		if throttle, err := produce(); err != nil || time.Since(start) != maxInherited || int64(throttle) != maxAnnounced.Milliseconds() {
-			t.Errorf("the next one, on a new connection: a throttle time of %d ms, %v after %s", throttle, err, time.Since(start))
+		_ = conn.Close()
+		synctest.Wait()
+		conn = dial("10.0.0.1")
+		if throttle := produce(conn); time.Since(start) != 0 || throttle != maxAnnounced.Milliseconds() {
+			t.Errorf("the next one, on a new connection: a throttle time of %d ms after %s", throttle, time.Since(start))
 		}
 		time.AfterFunc(time.Second/2, func() { quotas.Store(nil) })
-		if _, err := produce(); err != nil || time.Since(start) != maxInherited+time.Second {
-			t.Errorf("when the quota is gone: %v after %s", err, time.Since(start))
+		produce(conn)
+		if time.Since(start) != time.Second {
+			t.Errorf("when the quota is gone: a response after %s", time.Since(start))
 		}
 	})
 }
@@ -146,7 +145,7 @@ func TestProducersTakeTurns(t *testing.T) {
 		"short throttle times":           {round: 8 * time.Second},
 		"longer than a request may take": {round: 100 * time.Second},
 		"ignored throttle times":         {round: 100 * time.Second, ignores: true},
-		"a connection for each request":  {round: 8 * time.Second, ignores: true, reconnects: true},
+		"a connection for each request":  {round: 8 * time.Second, reconnects: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

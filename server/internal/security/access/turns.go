@@ -26,7 +26,7 @@ func (t *turns) set(key uint64, at, now time.Duration) {
 	}
 }
 
-// turnKey identifies a client of a quota. The client nil stands for all that have abandoned their turn.
+// turnKey identifies a client of a quota.
 func (m *Meters) turnKey(limit *Limit, client any) uint64 {
 	type key struct {
 		limit  Limit
@@ -35,7 +35,7 @@ func (m *Meters) turnKey(limit *Limit, client any) uint64 {
 	return maphash.Comparable(m.seed, key{*limit, client})
 }
 
-// Admit is Reserve for one of the clients that share a quota, which any comparable value but nil identifies. A client that has waited
+// Admit is Reserve for one of the clients that share a quota, which any comparable value identifies. A client that has waited
 // for the returned time is admitted once, even if the others have exceeded the quota again.
 func (m *Meters) Admit(limit *Limit, client any, used float64) time.Duration {
 	if limit.Type == 0 {
@@ -58,24 +58,4 @@ func (m *Meters) Admit(limit *Limit, client any, used float64) time.Duration {
 	delete(m.turns.at, key)
 	m.add(limit, used)
 	return 0
-}
-
-// Abandon notes that a client has left although it still had to wait for this long.
-func (m *Meters) Abandon(limit *Limit, wait time.Duration) {
-	if wait <= 0 {
-		return
-	}
-	key := m.turnKey(limit, nil)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	now := time.Since(m.start)
-	m.turns.set(key, max(m.turns.at[key], now+wait), now)
-}
-
-// Abandoned returns the longest wait that remains of the clients that have left.
-func (m *Meters) Abandoned(limit *Limit) time.Duration {
-	key := m.turnKey(limit, nil)
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return max(0, m.turns.at[key]-time.Since(m.start))
 }
