@@ -72,17 +72,21 @@ joining, draining or leaving.`,
 }
 
 func printClusterStatus(ctx context.Context, g *cli.Globals, cl *kgo.Client, askNode bool) error {
-	metadata, err := command.NewAdmin(cl).Metadata(ctx)
+	adm := command.NewAdmin(cl)
+	incomplete := command.CheckCaughtUp(ctx, cl) // The rest of the status is still worth printing.
+	var metadata kadm.Metadata
+	var err error
+	if incomplete == nil {
+		metadata, err = adm.Metadata(ctx)
+	} else {
+		metadata, err = adm.BrokerMetadata(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("ask for the cluster's state: %w", err)
 	}
 	reachable := findReachable(ctx, metadata.Brokers.NodeIDs(), func(node int32) kmsg.Requestor { return cl.Broker(int(node)) })
 	status := summarize(metadata, reachable)
-	var incomplete error // The rest of the status is still worth printing.
-	if status.Topics == 0 {
-		incomplete = command.ConfirmNoTopics(ctx, cl)
-		status.Healthy = status.Healthy && incomplete == nil
-	}
+	status.Healthy = status.Healthy && incomplete == nil
 	if askNode { // the metadata may be old if the node has no leader
 		config, err := g.LibraryConfig()
 		if err != nil {

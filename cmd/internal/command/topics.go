@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ConfirmNoTopics returns an error if a list of topics may be empty only because the node has not caught up since its
-// start. Such a list has no place for an error, so this asks for a topic by an unknown id.
-func ConfirmNoTopics(ctx context.Context, node kmsg.Requestor) error {
+// CheckCaughtUp returns an error if a node has not caught up since its start. Such a node closes the connection of a
+// request for all topics, which has no place for an error. So this asks for a topic by an unknown id.
+func CheckCaughtUp(ctx context.Context, node kmsg.Requestor) error {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte{0: 0xff}}}
 	response, err := request.RequestWith(ctx, node)

@@ -28,10 +28,10 @@ func newTopicList(g *cli.Globals) *cobra.Command {
 			}
 			defer cl.Close()
 			adm := command.NewAdmin(cl)
-			details, err := command.ListTopics(cmd.Context(), adm, false)
-			if err == nil && len(details) == 0 {
-				err = command.ConfirmNoTopics(cmd.Context(), cl)
+			if err := command.CheckCaughtUp(cmd.Context(), cl); err != nil {
+				return err
 			}
+			details, err := command.ListTopics(cmd.Context(), adm, false)
 			if err != nil {
 				return err
 			}

@@ -24,7 +24,7 @@ type queueHandler struct {
 
 func (h *queueHandler) addRoutes(routes *router) {
 	const path = "/v1/queues/{group}"
-	routes.addThrottled("GET", "/v1/queues", "queues", anyUser, access.RequestPercentage, h.list)
+	routes.addThrottled("GET", "/v1/queues", "queues", anyUser, access.RequestPercentage, routes.onceCaughtUp(h.list))
 	routes.addThrottled("GET", path, "queue_describe", onGroup(access.Describe), access.RequestPercentage, h.describe)
 	routes.addThrottled("PUT", path, "queue_declare", onGroup(access.Read), access.RequestPercentage, h.declare) // and Read on the topics; AlterConfigs for configs
 	routes.add("DELETE", path, "queue_delete", onGroup(access.Delete), h.delete)

@@ -75,6 +75,18 @@ func (rt *router) fromFloorOn(handler httpserver.Handler) httpserver.Handler {
 	}
 }
 
+// onceCaughtUp keeps requests from a handler that goes through all topics or queues, until the node knows them all.
+func (rt *router) onceCaughtUp(handler httpserver.Handler) httpserver.Handler {
+	return func(r *httpserver.Request) error {
+		resume := quotaOf(r).pause()
+		if err := rt.broker.Metadata().CheckCaughtUp(r.Context); err != nil {
+			return err
+		}
+		resume()
+		return handler(r)
+	}
+}
+
 // clusterHeader names the cluster that a request is for. A client that knows its cluster from the
 // Kafka API sends it, since its HTTP address may be a default that belongs to another cluster.
 const clusterHeader = "Stela-Cluster"

@@ -25,7 +25,8 @@ type storyHandler struct {
 }
 
 func (h *storyHandler) addRoutes(routes *router) {
-	routes.addThrottled("GET", "/v1/story", "story", permission{readsTopics: true}, access.ConsumerByteRate, h.read)
+	routes.addThrottled("GET", "/v1/story", "story", permission{readsTopics: true}, access.ConsumerByteRate,
+		routes.onceCaughtUp(h.read))
 }
 
 // storyCursorKind starts the cursors of stories.

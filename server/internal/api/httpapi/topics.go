@@ -19,7 +19,7 @@ type topicHandler struct {
 }
 
 func (h *topicHandler) addRoutes(routes *router) {
-	routes.add("GET", "/v1/topics", "topics", anyUser, h.list)
+	routes.add("GET", "/v1/topics", "topics", anyUser, routes.onceCaughtUp(h.list))
 	routes.add("POST", "/v1/topics", "topic_create", permission{also: mayCreateSomeTopic}, h.create) // The name is in the body.
 	routes.addThrottled("GET", topicPattern, "topic_describe", onTopic(access.Describe), access.RequestPercentage, h.describe)
 	routes.add("PATCH", topicPattern, "topic_alter", permission{also: mayAlterTopic}, h.alter) // What it needs depends on the body.

@@ -155,7 +155,7 @@ func guardListOffsets(r *request, in *kmsg.ListOffsetsRequest, next func() *kmsg
 // guardMetadata tells nobody of topics that they may not describe, and creates none for those who may not create it.
 func guardMetadata(r *request, in *kmsg.MetadataRequest, next func() *kmsg.MetadataResponse) *kmsg.MetadataResponse {
 	view := r.broker().View()
-	listsAll := in.Topics == nil || in.Version == 0 && len(in.Topics) == 0
+	listsAll := asksForAllTopics(in)
 	creates := (in.AllowAutoTopicCreation || in.Version < firstToForbidCreation) && view.BrokerValue(meta.KeyAutoCreateTopics) != "false"
 	denied := split(&in.Topics, func(t *kmsg.MetadataRequestTopic) bool {
 		if t.TopicID != [16]byte{} {

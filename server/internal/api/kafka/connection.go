@@ -316,6 +316,9 @@ func (c *connection) decodeAndHandle(api *api, r *request) error {
 	if api.key == keyShareFetch {
 		return shareFetch(r, decoded.(*kmsg.ShareFetchRequest))
 	}
+	if err := r.checkTopicList(decoded); err != nil {
+		return fmt.Errorf("%s version %d: %w", api.name, r.version, err)
+	}
 	response := api.answer(r, decoded)
 	if r.responseMemory.err != nil {
 		return fmt.Errorf("%s version %d: %w", api.name, r.version, r.responseMemory.err)

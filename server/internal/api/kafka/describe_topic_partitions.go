@@ -18,7 +18,7 @@ import (
 const maxDescribedPartitions = 2000
 
 func describeTopicPartitions(r *request, in *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
-	r.awaitMetadata()
+	_ = r.awaitMetadata() // Without it, each missing topic has an error that clients retry.
 	out := in.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	out.Topics = []kmsg.DescribeTopicPartitionsResponseTopic{}
 	names, valid := r.topicsFromCursor(in)

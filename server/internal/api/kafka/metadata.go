@@ -6,7 +6,6 @@ import (
 	"errors"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,7 +22,7 @@ import (
 // through which the client is connected. The controller is always one of them. A missing topic is created if
 // the request and the broker allow it; versions 0 to 3 always allow it. Internal topics exist as soon as a
 // client asks for them. A partition without a leader has LEADER_NOT_AVAILABLE, even if it names a stand-in
-// (see referral).
+// (see referral). A node that has not caught up lists no topics (see checkTopicList).
 //
 // The in-sync replicas are what the partition's leader has reported within the last second: the nodes that
 // are connected to it and have caught up with it within the last ten seconds. Offline replicas are those that
@@ -34,9 +33,6 @@ import (
 // Versions: an empty list of topics means all in version 0, null does from 1 on; 9 is flexible; 10 returns
 // topic ids, 12 accepts them; 13 adds an error code that
 // tells clients to start again with their bootstrap servers (KIP-1102), which is never set.
-
-// metadataTimeout bounds how long a client waits for the metadata of a node that has just started.
-const metadataTimeout = 2 * time.Second
 
 // Bits of the authorized operations: all that exist, as there is no authorization.
 const (
@@ -49,7 +45,7 @@ const (
 const firstToForbidCreation = 4
 
 func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
-	r.awaitMetadata()
+	_ = r.awaitMetadata() // Without it, each missing topic has an error that clients retry.
 	out := in.ResponseKind().(*kmsg.MetadataResponse)
 	defer in.UnknownTags.Each(func(tag uint32, _ []byte) { // A node that has found a topic knows its history.
 		if tag == history.Tag {
@@ -74,7 +70,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 		out.AuthorizedOperations = clusterOperations
 	}
 	m := metadataResponse{request: r, in: in, brokers: brokers, replicas: replicas, standIn: standIn}
-	if in.Topics == nil || in.Version == 0 && len(in.Topics) == 0 {
+	if asksForAllTopics(in) {
 		for topic := range r.allTopics() {
 			if !m.reserve(topic.Name, len(topic.Partitions)) {
 				return nil
@@ -98,13 +94,6 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 		}
 	}
 	return out
-}
-
-// awaitMetadata waits for the metadata, which a node that has just started may not have yet.
-func (r *request) awaitMetadata() {
-	ctx, cancel := context.WithTimeout(r.ctx, r.broker().Stretch(metadataTimeout))
-	defer cancel()
-	r.broker().Metadata().AwaitMetadata(ctx)
 }
 
 // allTopics returns the topics for a request that names none. As on Kafka, they include __consumer_offsets

@@ -73,6 +73,15 @@ func (c *Controller) AwaitMetadata(ctx context.Context) {
 	}
 }
 
+// CheckCaughtUp is AwaitMetadata for a caller that needs all topics. It returns an error if some may be missing.
+func (c *Controller) CheckCaughtUp(ctx context.Context) error {
+	c.AwaitMetadata(ctx)
+	if !c.caughtUp.Load() {
+		return fmt.Errorf("the node has not caught up with its cluster since its start: %w", apierr.ErrLeaderNotAvailable)
+	}
+	return nil
+}
+
 // backoff waits for a change, but not for long.
 func (c *Controller) backoff(changed <-chan struct{}) {
 	timer := time.NewTimer(retryBackoff)
