@@ -17,7 +17,8 @@ func TestLimitsFollowThoseOfTheProcess(t *testing.T) {
 		t.Errorf("in a control group of 1000 bytes: %d", got)
 	}
 	for files, want := range map[int]connectionLimits{
-		256: {16, 24, 24}, 1024: {64, 96, 96}, 4096: {768, 1152, 1152}, 65536: {1024, 10_000, 53_488},
+		256: {40, 40, 30, 24}, 1024: {160, 160, 120, 96}, 20_000: {11_860, 11_860, 8895, 7116},
+		65536: {32_000, 16_000, 12_800, 32_512},
 	} {
 		if got := divideFiles(files); got != want {
 			t.Errorf("%d files: %+v, want %+v", files, got, want)
@@ -30,7 +31,7 @@ func TestLimitsFollowThoseOfTheProcess(t *testing.T) {
 }
 
 func TestLowFileLimitIsAWarning(t *testing.T) {
-	for files, want := range map[int]bool{256: true, 1024: true, 4096: true, 65536: false} {
+	for files, want := range map[int]bool{256: true, 1024: true, 4096: true, 20_000: false, 65536: false} {
 		var warnings strings.Builder
 		s := &Server{logger: slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		s.connectionLimits(files)

@@ -400,8 +400,9 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
 		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Advertise: s.advertiser(), Extend: s.config.Console.mount(),
-		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
-		Schemas: decoding, Registry: builtIn, RequestTimeout: s.replication.Stretch(httpapi.DefaultRequestTimeout),
+		MaxFiles: limits.http, MaxConnections: limits.requests, MaxSubscriptions: limits.subscribers,
+		MaxBytesInFlight: httpBytesInFlight(),
+		Schemas:          decoding, Registry: builtIn, RequestTimeout: s.replication.Stretch(httpapi.DefaultRequestTimeout),
 	})
 	if err != nil {
 		return err

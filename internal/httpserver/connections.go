@@ -1,12 +1,12 @@
 package httpserver
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/netip"
 	"sync"
 	"time"
@@ -16,16 +16,10 @@ import (
 	"github.com/stela-db/stela/internal/network"
 )
 
-const (
-	// rejectTimeout bounds the writing of the response to a connection above a limit.
-	rejectTimeout = time.Second
-	// abortTimeout bounds how long Close waits for handlers whose connections it has cut.
-	abortTimeout = 5 * time.Second
-)
+// abortTimeout bounds how long Close waits for handlers whose connections it has cut.
+const abortTimeout = 5 * time.Second
 
-var errTooManyConnections = errors.New("too many connections")
-
-// connections accepts, limits and closes the connections of a listener.
+// connections accepts and closes the connections of a listener. admission.go limits them.
 //
 // fasthttp could accept by itself, but its accept loop ends for good when the process is out of file descriptors for a
 // moment, its pool of goroutines wakes up every ten seconds and outlives Shutdown by as long, and Shutdown polls.
@@ -35,12 +29,19 @@ type connections struct {
 
 	running sync.WaitGroup // goroutines of connections; close ends them
 	done    chan struct{}  // closed when close begins
+	freed   chan struct{}  // wakes awaitRoom when a connection has ended
 
 	mu       sync.Mutex // guards what follows
 	listener net.Listener
 	open     map[*conn]bool // whether it is idle: between requests, or before the first
-	perIP    map[netip.Addr]int
 	closing  bool
+
+	newcomers list.List // of the open connections without a place, the oldest first
+	// placed has the busy connections, then divider, and then the idle ones in the order in which they became idle.
+	// One list for both lets a request move its connection without an allocation.
+	placed  list.List
+	divider *list.Element
+	perIP   map[netip.Addr]int // of placed
 
 	streams      map[*conn]struct{} // see Request.Stream; these are not in open
 	streamsPerIP map[netip.Addr]int
@@ -49,7 +50,14 @@ type connections struct {
 // conn is one accepted connection.
 type conn struct {
 	net.Conn
-	ip   netip.Addr           // invalid for loopback, and on networks without addresses
+	ip       netip.Addr // invalid on networks without addresses
+	accepted time.Time
+	// element is in connections.placed if hasPlace is set, and otherwise in newcomers. connections.mu guards both.
+	element  *list.Element
+	hasPlace bool
+	// admitted says that the connection had a place when its request began. It belongs to the goroutine that serves it.
+	admitted bool
+
 	last *fasthttp.RequestCtx // its latest request; belongs to the goroutine that serves the connection
 	// readFailed says that the request being read is incomplete. It belongs to the same goroutine.
 	readFailed bool
@@ -77,10 +85,13 @@ func (c *conn) releaseBodies() {
 }
 
 func newConnections(config *Config, serve func(net.Conn) error) *connections {
-	return &connections{
-		config: config, serve: serve, done: make(chan struct{}), open: map[*conn]bool{}, perIP: map[netip.Addr]int{},
+	c := &connections{
+		config: config, serve: serve, done: make(chan struct{}), freed: make(chan struct{}, 1),
+		open: map[*conn]bool{}, perIP: map[netip.Addr]int{},
 		streams: map[*conn]struct{}{}, streamsPerIP: map[netip.Addr]int{},
 	}
+	c.divider = c.placed.PushBack(nil)
+	return c
 }
 
 func (c *connections) listen(listener net.Listener) {
@@ -99,28 +110,19 @@ func (c *connections) accept() error {
 	})
 }
 
-// add serves a connection on a goroutine of its own, or rejects it.
+// add serves a connection on a goroutine of its own, once there is room for it.
 func (c *connections) add(raw net.Conn) {
-	added := &conn{Conn: raw, ip: network.ClientIP(raw)}
-	limitIP := c.config.MaxConnectionsPerIP
+	hasRoom := c.awaitRoom()
 	c.mu.Lock()
-	status := 0
-	switch {
-	case c.closing, len(c.open) >= c.config.MaxConnections:
-		status = fasthttp.StatusServiceUnavailable
-	case limitIP > 0 && added.ip.IsValid() && c.perIP[added.ip] >= limitIP:
-		status = fasthttp.StatusTooManyRequests
-	default:
-		c.open[added] = true
-		c.perIP[added.ip]++
-		c.running.Add(1)
-	}
-	c.mu.Unlock()
-	if status != 0 {
-		c.config.Metrics.ConnectionsRejected.Add(1)
-		c.reject(raw, status)
+	defer c.mu.Unlock()
+	if !hasRoom || c.closing {
+		_ = raw.Close()
 		return
 	}
+	added := &conn{Conn: raw, ip: network.ClientIP(raw), accepted: time.Now()}
+	added.element = c.newcomers.PushBack(added)
+	c.open[added] = true
+	c.running.Add(1)
 	c.config.Metrics.ConnectionsOpened.Add(1)
 	go c.run(added) // ends with the connection, at the latest in close
 }
@@ -169,30 +171,31 @@ func (c *connections) remove(served *conn) {
 	c.forget(served)
 }
 
-// forget removes a connection from the counts. The caller holds mu.
+// forget removes a connection from the counts, unless that was done before. The caller holds mu.
 func (c *connections) forget(served *conn) {
-	perIP := c.perIP
-	if _, ok := c.streams[served]; ok {
-		perIP = c.streamsPerIP
+	if _, isStream := c.streams[served]; isStream {
+		decrement(c.streamsPerIP, served.ip)
+	}
+	if served.hasPlace {
+		decrement(c.perIP, served.ip)
+		served.hasPlace = false
 	}
 	delete(c.open, served)
 	delete(c.streams, served)
-	if perIP[served.ip]--; perIP[served.ip] <= 0 {
-		delete(perIP, served.ip)
+	// A list ignores an element that it does not have.
+	c.placed.Remove(served.element)
+	c.newcomers.Remove(served.element)
+	select {
+	case c.freed <- struct{}{}:
+	default:
 	}
 }
 
-// reject says why before it closes the connection, unless it would have to wait for a TLS handshake: nobody else is accepted meanwhile.
-func (c *connections) reject(raw net.Conn, status int) {
-	defer raw.Close()
-	if network.NeedsHandshake(raw) {
-		return
+func decrement(counts map[netip.Addr]int, ip netip.Addr) {
+	counts[ip]--
+	if counts[ip] <= 0 {
+		delete(counts, ip)
 	}
-	if err := raw.SetWriteDeadline(time.Now().Add(rejectTimeout)); err != nil {
-		return
-	}
-	response := c.config.Reject(status, errTooManyConnections).rawResponse(time.Now().UTC().Format(http.TimeFormat))
-	_, _ = raw.Write(response) // the connection is closed in any case
 }
 
 // onStateChange is fasthttp.Server.ConnState.
@@ -210,10 +213,16 @@ func (c *connections) onStateChange(which net.Conn, state fasthttp.ConnState) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	served.admitted = served.hasPlace
 	if _, there := c.open[served]; !there {
 		return
 	}
 	c.open[served] = state != fasthttp.StateActive
+	if state == fasthttp.StateActive {
+		c.placed.MoveToFront(served.element)
+	} else {
+		c.placed.MoveToBack(served.element)
+	}
 	if c.closing && (state == fasthttp.StateIdle || state == fasthttp.StateClosed) {
 		served.Conn.Close()
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -107,41 +108,70 @@ func TestConnectionLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := config()
-		c.MaxConnections, c.MaxConnectionsPerIP = 6, 2
+		c.MaxConnections, c.MaxConnectionsPerIP = 4, 2
 		c.Metrics = Metrics{ConnectionsOpened: &metrics.Counter{}, ConnectionsClosed: &metrics.Counter{}, ConnectionsRejected: &metrics.Counter{}}
 		s := New(c)
 		s.Handle(Route{Method: "GET", Path: "/", Handler: text("served")})
+		s.Handle(Route{Method: "GET", Path: "/probe", Handler: text("served"), Probe: true})
+		s.Handle(Route{Method: "GET", Path: "/waits", Handler: func(r *Request) error {
+			<-r.Context.Done()
+			return nil
+		}})
 		listener := &remoteListener{Listener: raw}
 		s.Listen(listener)
 		served := make(chan error, 1)
 		go func() { served <- s.Serve() }()
-		for i, test := range []struct {
-			host   net.IP
-			status string
+		steps := []struct {
+			host         byte
+			path, status string // A request that waits has no status.
+			closes       []int  // the connections that end in this step
 		}{
-			{net.IPv4(192, 0, 2, 1), "200"},
-			{net.IPv4(192, 0, 2, 1), "200"},
-			{net.IPv4(192, 0, 2, 1), "429"}, // above the limit of one address
-			{net.IPv4(192, 0, 2, 2), "200"},
-			{net.IPv6loopback, "200"},
-			{net.IPv6loopback, "200"},
-			{net.IPv6loopback, "200"}, // which has no limit of its own
-			{net.IPv6loopback, "503"}, // above the limit of all
-		} {
-			listener.host.Store(&test.host)
+			{2, "/", "200", nil},
+			{1, "/", "200", nil},
+			{1, "/waits", "", nil},
+			{1, "/waits", "", []int{1}}, // At its own limit, an address displaces only its own connections.
+			{1, "/", "429", []int{4}},
+			{1, "/probe", "200", []int{5}},
+			{3, "/", "200", nil},
+			{4, "/waits", "", []int{0}}, // The connection that has been idle longest gives way.
+			{4, "/waits", "", []int{6}},
+			{5, "/", "503", []int{9}},
+			{5, "/probe", "200", []int{10}},
+		}
+		var (
+			mu       sync.Mutex // guards closed and received
+			closed   []int
+			received = make([]string, len(steps))
+		)
+		for i, step := range steps {
+			listener.host.Store(new(net.IPv4(192, 0, 2, step.host)))
 			conn := dial(t, pipes)
 			defer conn.Close()
-			synctest.Wait() // until the connection is accepted or rejected
-			_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-			response := make([]byte, 4096)
-			n, _ := conn.Read(response)
-			got := string(response[:n])
-			if !strings.HasPrefix(got, "HTTP/1.1 "+test.status) {
+			_, _ = io.WriteString(conn, "GET "+step.path+" HTTP/1.1\r\nHost: x\r\n\r\n")
+			go func() {
+				buffer := make([]byte, 4096)
+				for err := error(nil); err == nil; {
+					var n int
+					n, err = conn.Read(buffer)
+					mu.Lock()
+					received[i] += string(buffer[:n])
+					if err != nil {
+						closed = append(closed, i)
+					}
+					mu.Unlock()
+				}
+			}()
+			synctest.Wait()
+			mu.Lock()
+			got := strings.TrimPrefix(received[i], "HTTP/1.1 ")
+			if got[:min(3, len(got))] != step.status || !slices.Equal(closed, step.closes) {
+				t.Errorf("connection %d got %q, and %v were closed", i, got, closed)
+			}
+			if step.status > "200" && (!strings.Contains(got, "\r\nRetry-After: 1\r\n") || !strings.Contains(got, "too many connections")) {
 				t.Errorf("connection %d: %q", i, got)
 			}
-			if test.status != "200" && (!strings.Contains(got, "\r\nConnection: close\r\nRetry-After: 1\r\n") || !strings.Contains(got, "too many connections")) {
-				t.Errorf("connection %d: %q", i, got)
-			}
+			closed = nil
+			mu.Unlock()
 		}
 		if _, err := s.Close(t.Context()); err != nil {
 			t.Error(err)
@@ -150,9 +180,36 @@ func TestConnectionLimits(t *testing.T) {
 			t.Error(err)
 		}
 		m := c.Metrics
-		if m.ConnectionsOpened.Value() != 6 || m.ConnectionsClosed.Value() != 6 || m.ConnectionsRejected.Value() != 2 {
+		if m.ConnectionsOpened.Value() != 11 || m.ConnectionsClosed.Value() != 11 || m.ConnectionsRejected.Value() != 2 {
 			t.Errorf("%d opened, %d closed, %d rejected", m.ConnectionsOpened.Value(), m.ConnectionsClosed.Value(), m.ConnectionsRejected.Value())
 		}
+	})
+}
+
+// TestRequestsAndStreamsShareTheFiles: a stream leaves one place less for requests.
+func TestRequestsAndStreamsShareTheFiles(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := config()
+		c.MaxStreams, c.MaxFiles = 2, minNewcomers+3
+		s := New(c)
+		s.Handle(Route{Method: "GET", Path: "/", Handler: text("served")})
+		s.Handle(Route{Method: "GET", Path: "/stream", Handler: func(r *Request) error {
+			return r.Stream(func(ctx context.Context, _ io.WriteCloser) { <-ctx.Done() })
+		}})
+		s.Handle(Route{Method: "GET", Path: "/waits", Handler: func(r *Request) error {
+			<-r.Context.Done()
+			return nil
+		}})
+		serve(t, s, func(t *testing.T, pipes *network.Pipes) {
+			for i, path := range []string{"/stream", "/waits", "/stream"} {
+				_, _ = io.WriteString(dial(t, pipes), "GET "+path+" HTTP/1.1\r\nHost: x\r\n\r\n")
+				synctest.Wait()
+				if status, _, _ := get(t, pipes, "GET", "/"); status != []string{"200", "200", "503"}[i] {
+					t.Errorf("beside %d connections: %s", i+1, status)
+				}
+				synctest.Wait()
+			}
+		})
 	})
 }
 
@@ -252,7 +309,7 @@ func TestCloseBeforeServe(t *testing.T) {
 	})
 }
 
-// TestSilentTLSConnections: who never begins the handshake is disconnected in time, and delays nobody when there are too many.
+// TestSilentTLSConnections: who never begins the handshake is disconnected in time, and early when there are too many.
 func TestSilentTLSConnections(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
@@ -267,7 +324,7 @@ func TestSilentTLSConnections(t *testing.T) {
 		served := make(chan error, 1)
 		go func() { served <- s.Serve() }()
 		start := time.Now()
-		var ended [5]time.Duration
+		var ended [2 + minNewcomers + 2]time.Duration
 		var all sync.WaitGroup
 		for i := range ended {
 			conn, err := pipes.Host("client").Dial(t.Context(), "server:443")
@@ -284,7 +341,9 @@ func TestSilentTLSConnections(t *testing.T) {
 			synctest.Wait()
 		}
 		all.Wait()
-		if want := [5]time.Duration{c.ReadTimeout, c.ReadTimeout}; ended != want {
+		want := slices.Concat([]time.Duration{newcomerTime, newcomerTime}, slices.Repeat([]time.Duration{c.ReadTimeout}, minNewcomers),
+			[]time.Duration{newcomerTime + c.ReadTimeout, newcomerTime + c.ReadTimeout})
+		if !slices.Equal(ended[:], want) {
 			t.Errorf("ended after %v, wanted %v", ended, want)
 		}
 		if _, err := s.Close(t.Context()); err != nil {

@@ -2,7 +2,7 @@ package httpserver
 
 import (
 	"bytes"
-	"fmt"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 
@@ -93,11 +93,21 @@ func (b *releasedBody) Close() error {
 	return nil
 }
 
-// rawResponse returns a complete HTTP response for a connection that is then closed.
-func (p *Problem) rawResponse(date string) []byte {
-	body := p.Document()
-	return fmt.Appendf(nil, "HTTP/1.1 %d %s\r\nDate: %s\r\nConnection: close\r\nRetry-After: 1\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s",
-		p.Status, fasthttp.StatusMessage(p.Status), date, ProblemContent, len(body), body)
+// largeStringBytes is the size above which it pays to measure a string before it is appended.
+const largeStringBytes = 256 << 10
+
+// StringBytes returns the size of valid UTF-8 as a JSON string.
+func StringBytes[S ~string | ~[]byte](s S) int {
+	size := len(s) + len(`""`)
+	for i := range len(s) {
+		switch c := s[i]; {
+		case c == '"' || c == '\\' || c == '\n' || c == '\r' || c == '\t':
+			size++
+		case c < ' ' || c == 0x7f:
+			size += len(`\u0000`) - 1
+		}
+	}
+	return size
 }
 
 // AppendString appends s as a JSON string. Invalid UTF-8 in it becomes the replacement character.

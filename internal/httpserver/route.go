@@ -30,6 +30,8 @@ type Route struct {
 	Handler Handler
 	// Hint, in place of a handler, says where to find what a client may look for at this path.
 	Hint string
+	// Probe says that the route is served even if all connections are taken. Its handler must be quick.
+	Probe bool
 	// Metrics is for the use of Config.Observe.
 	Metrics *metrics.HTTPRoute
 

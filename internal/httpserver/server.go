@@ -40,10 +40,13 @@ type Config struct {
 	// response. Otherwise the server rejects the request at once.
 	DrainLargeBodies bool
 
+	// MaxConnections bounds the connections that may send requests. Idle ones give way to new ones, and a few more are
+	// accepted for probes; see admission.go.
 	MaxConnections      int
-	MaxConnectionsPerIP int // loopback excepted; 0: no limit
+	MaxConnectionsPerIP int // 0: no limit
 	// MaxStreams and MaxStreamsPerIP are the same limits for Request.Stream; 0: no streams.
 	MaxStreams, MaxStreamsPerIP int
+	MaxFiles                    int // of all connections, including streams; 0: no limit
 
 	ReadTimeout    time.Duration // to receive one request, and again for the rest of a rejected one
 	WriteTimeout   time.Duration // to send one response
@@ -70,8 +73,8 @@ type Config struct {
 
 // Metrics are the counters of a server; any may be nil.
 type Metrics struct {
-	ConnectionsOpened   *metrics.Counter // accepted and served
-	ConnectionsClosed   *metrics.Counter // of those that were served
+	ConnectionsOpened   *metrics.Counter // accepted
+	ConnectionsClosed   *metrics.Counter // of those that were accepted
 	ConnectionsRejected *metrics.Counter // above a limit
 	MalformedRequests   *metrics.Counter
 	Panics              *metrics.Counter
@@ -164,6 +167,9 @@ func (s *Server) serve(http *fasthttp.RequestCtx) {
 	route, err := s.find(r)
 	if foreign := s.checkSite(r); foreign != nil {
 		err = foreign
+	}
+	if exceeded := s.checkLimits(r, served, route); exceeded != nil {
+		err = exceeded
 	}
 	if err == nil {
 		err = s.call(route, r)

@@ -13,8 +13,8 @@ const (
 	maxAcceptBackoff = time.Second
 )
 
-// Accept calls serve for each connection of the listener until done is closed, then returns nil. serve must
-// not block. After a temporary error, such as too many open files, it calls retrying, pauses and continues.
+// Accept calls serve for each connection of the listener until done is closed, then returns nil. Nothing is
+// accepted while serve runs. After a temporary error, such as too many open files, it calls retrying, pauses and continues.
 // It returns any other error.
 func Accept(done <-chan struct{}, listener net.Listener, serve func(net.Conn), retrying func(err error, pause time.Duration)) error {
 	pause := minAcceptBackoff
@@ -60,17 +60,12 @@ func isTemporary(err error) bool {
 	}
 }
 
-// ClientIP returns the address by which connections are counted for limits per client. It is invalid for
-// connections without such a limit: those from this machine, which could exhaust it in other ways, and those
-// of networks without IP addresses.
+// ClientIP returns the address by which connections are counted for limits per client. It is invalid on
+// networks without IP addresses.
 func ClientIP(conn net.Conn) netip.Addr {
 	address, err := netip.ParseAddrPort(conn.RemoteAddr().String())
 	if err != nil {
 		return netip.Addr{}
 	}
-	ip := address.Addr().Unmap().WithZone("") // the zone is one of our network interfaces
-	if ip.IsLoopback() {
-		return netip.Addr{}
-	}
-	return ip
+	return address.Addr().Unmap().WithZone("") // the zone is one of our network interfaces
 }

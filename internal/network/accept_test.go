@@ -73,8 +73,7 @@ func TestClientIP(t *testing.T) {
 	}{
 		{&net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}, netip.MustParseAddr("192.0.2.1")},
 		{&net.TCPAddr{IP: net.ParseIP("fe80::1"), Zone: "eth0", Port: 1}, netip.MustParseAddr("fe80::1")},
-		{&net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 1}, netip.Addr{}},
-		{&net.TCPAddr{IP: net.IPv6loopback, Port: 1}, netip.Addr{}},
+		{&net.TCPAddr{IP: net.IPv4(127, 0, 0, 2), Port: 1}, netip.MustParseAddr("127.0.0.2")},
 		{pipeAddress{"client", 1}, netip.Addr{}},
 	} {
 		if got := ClientIP(addressedConn{remote: test.remote}); got != test.want {

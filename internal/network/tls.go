@@ -107,12 +107,6 @@ func CloseWrite(conn net.Conn) error {
 	return errors.ErrUnsupported
 }
 
-// NeedsHandshake reports whether reading or writing may first wait for what the client says.
-func NeedsHandshake(conn net.Conn) bool {
-	_, ok := conn.(*acceptedConn)
-	return ok
-}
-
 // IsTLS reports whether a connection is encrypted. It waits for the handshake.
 func IsTLS(conn net.Conn) bool {
 	_, ok := dataConn(conn).(*tlsConn)

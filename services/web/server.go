@@ -112,7 +112,8 @@ func (s *Server) Handle(method, path string, handler Handler) {
 		}
 		return handler(r)
 	}
-	s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: func(r *httpserver.Request) error {
+	isProbe := isHealthCheck || method == http.MethodGet && path == "/metrics"
+	s.http.Handle(httpserver.Route{Method: method, Path: path, Probe: isProbe, Handler: func(r *httpserver.Request) error {
 		return s.callTraced(&Request{request: r}, path, complete)
 	}})
 }

@@ -59,16 +59,19 @@ type Config struct {
 	// MaxResponseBytes bounds the response to a read, which may exceed it by one event. Default 4 MiB.
 	MaxResponseBytes int
 	// MaxBytesInFlight bounds the bodies of all requests together, and separately the responses to all reads,
-	// so that slow readers do not block appends. Decoded bodies get three times as much. Default 64 MiB.
+	// so that slow readers do not block appends. A larger response is built alone.
+	// Decoded bodies get three times as much. Default 64 MiB.
 	MaxBytesInFlight int
-	// MaxConnections bounds all connections, MaxConnectionsPerIP those from one address except loopback.
-	// Default 1024 and 256, or three quarters of the first if that is less.
+	// MaxConnections bounds the connections for requests, MaxConnectionsPerIP those from one address.
+	// Default DefaultConnections, and fifteen sixteenths of the first.
 	MaxConnections      int
 	MaxConnectionsPerIP int
 	// MaxSubscriptions and MaxSubscriptionsPerIP are the same limits for the connections of
-	// subscribers, which do not count towards the others. Default 10,000 and 2,500.
+	// subscribers, which do not count towards the others. Default DefaultSubscriptions.
 	MaxSubscriptions      int
 	MaxSubscriptionsPerIP int
+	// MaxFiles bounds both kinds together. Default: no limit.
+	MaxFiles int
 
 	// ReadTimeout bounds the time to receive a request, WriteTimeout the time to send a response. Default 30
 	// s each.
@@ -84,13 +87,13 @@ type Config struct {
 
 // The defaults of Config.MaxConnections and Config.MaxSubscriptions.
 const (
-	DefaultConnections   = 1024
-	DefaultSubscriptions = 10_000
+	DefaultConnections   = 16_000
+	DefaultSubscriptions = 12_800
 )
 
-// perAddress returns the part of a limit that one address gets. It gets more of a lowered limit,
-// because the clients of a small node are often on one machine or behind one proxy.
-func perAddress(limit, usual int) int { return min(usual/4, limit-limit/4) }
+// perAddress returns the part of a limit that one address gets. That is most of it, because all clients may be
+// behind one proxy. The rest lets others in while one machine misbehaves.
+func perAddress(limit int) int { return limit - limit/16 }
 
 // maxHeaderBytes bounds the request line and the headers of a request together.
 const maxHeaderBytes = 16 << 10
@@ -104,9 +107,9 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxResponseBytes, 4<<20)
 	setDefault(&c.MaxBytesInFlight, 64<<20)
 	setDefault(&c.MaxConnections, DefaultConnections)
-	setDefault(&c.MaxConnectionsPerIP, perAddress(c.MaxConnections, DefaultConnections))
+	setDefault(&c.MaxConnectionsPerIP, perAddress(c.MaxConnections))
 	setDefault(&c.MaxSubscriptions, DefaultSubscriptions)
-	setDefault(&c.MaxSubscriptionsPerIP, perAddress(c.MaxSubscriptions, DefaultSubscriptions))
+	setDefault(&c.MaxSubscriptionsPerIP, perAddress(c.MaxSubscriptions))
 	setDefault(&c.ReadTimeout, 30*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.IdleTimeout, 2*time.Minute)

@@ -56,8 +56,13 @@ func (rt *router) checked(needed permission, handler httpserver.Handler) httpser
 }
 
 func (rt *router) handle(method, path, name string, handler httpserver.Handler) {
-	rt.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: rt.counted.Route(name)})
+	rt.http.Handle(httpserver.Route{
+		Method: method, Path: path, Handler: handler, Metrics: rt.counted.Route(name), Probe: slices.Contains(probeRoutes, name),
+	})
 }
+
+// probeRoutes are served however busy the node is, because an orchestrator kills a node that fails them.
+var probeRoutes = []string{"live", "ready", "metrics"}
 
 // healthRoutes are served at every feature level, because they tell why a node is not ready.
 var healthRoutes = []string{"live", "ready", "metrics", "cluster", "cluster_health"}

@@ -55,6 +55,7 @@ func newServer(config Config, shared *parts) *Server {
 		MaxConnectionsPerIP: config.MaxConnectionsPerIP,
 		MaxStreams:          config.MaxSubscriptions,
 		MaxStreamsPerIP:     config.MaxSubscriptionsPerIP,
+		MaxFiles:            config.MaxFiles,
 		ReadTimeout:         config.ReadTimeout,
 		WriteTimeout:        config.WriteTimeout,
 		IdleTimeout:         config.IdleTimeout,

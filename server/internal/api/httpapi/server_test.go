@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -197,20 +198,48 @@ func TestCloseAbortsHangingRequests(t *testing.T) {
 	})
 }
 
+// TestConnectionLimit fills a node with connections. Probes and scrapes get through, and other requests unless all are busy.
 func TestConnectionLimit(t *testing.T) {
-	withServer(t, Config{MaxConnections: 2}, func(g *testServer) {
-		for range 2 {
-			conn, err := g.dial(g.t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-		}
-		synctest.Wait()
-		if got := g.exchange("GET /health/live HTTP/1.1\r\nHost: n\r\n\r\n"); !strings.HasPrefix(got, "HTTP/1.1 503") {
-			t.Errorf("%.100q", got)
-		}
-	})
+	const limit = 4
+	request := func(target string) string { return "GET " + target + " HTTP/1.1\r\nHost: n\r\n\r\n" }
+	waiting := slices.Repeat([]string{request(streamPath + "?minVersion=7")}, limit)
+	for name, c := range map[string]struct {
+		sent   []string // by each connection
+		status string   // of an ordinary request
+	}{
+		"idle":               {slices.Repeat([]string{request("/nowhere")}, 5*limit), "404"},
+		"silent":             {make([]string, 5*limit), "404"},
+		"incomplete":         {slices.Repeat([]string{"GET / HT"}, 5*limit), "404"},
+		"waiting":            {waiting, "503"},
+		"waiting and silent": {append(waiting, make([]string, 5*limit)...), "503"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withServer(t, Config{MaxConnections: limit}, func(g *testServer) {
+				g.broker.read = func(ctx context.Context, _ *eventstore.ReadRequest) (eventstore.Slice, error) {
+					<-ctx.Done()
+					return eventstore.Slice{}, ctx.Err()
+				}
+				for _, text := range c.sent {
+					conn, err := g.dial(g.t.Context())
+					if err != nil {
+						g.t.Fatal(err)
+					}
+					defer conn.Close()
+					_, _ = io.WriteString(conn, text)
+					synctest.Wait()
+				}
+				start := time.Now()
+				for path, status := range map[string]string{
+					"/health/live": "200", "/health/ready": "200", "/metrics": "200", "/nowhere": c.status,
+				} {
+					got := g.exchange("GET " + path + " HTTP/1.1\r\nHost: n\r\nConnection: close\r\n\r\n")
+					if !strings.HasPrefix(got, "HTTP/1.1 "+status) || time.Since(start) > time.Second {
+						g.t.Errorf("%s after %s: %.40q, want %s", path, time.Since(start), got, status)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestKeepAlive(t *testing.T) {

@@ -213,7 +213,7 @@ func (s *Server) connectionLimits() (all, perAddress int) {
 
 // clientAddress returns the IP address by which a connection is counted, or "" for one from this machine.
 func clientAddress(conn net.Conn) string {
-	if ip := network.ClientIP(conn); ip.IsValid() {
+	if ip := network.ClientIP(conn); ip.IsValid() && !ip.IsLoopback() {
 		return ip.String()
 	}
 	return ""
