@@ -102,7 +102,15 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 		return len(r.messages) > 0 || err != nil || left <= 0, sooner(retry, left)
 	}
 	if done, _ := try(); !done {
-		s.await(ctx, partitions, max(r.Wait, attemptTimeout), try)
+		end := begin.Add(max(r.Wait, attemptTimeout))
+		lineEnd := end
+		if err == nil { // Only a failure is worth more than the wait that the worker has asked for.
+			lineEnd = begin.Add(r.Wait)
+		}
+		hadTurn := s.lines.inTurn(ctx, request, lineEnd, func() { s.await(ctx, partitions, time.Until(end), try) })
+		if !hadTurn && ctx.Err() == nil {
+			try() // An empty result must say that no record is ready now.
+		}
 	}
 	if len(r.messages) > 0 {
 		return r.messages, nil

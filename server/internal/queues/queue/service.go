@@ -41,7 +41,8 @@ type Service struct {
 	sessions sync.Map      // the open *Session of each Kafka worker
 	failing  sync.Map      // the queue's name for each *active that cannot store its dead letters
 
-	cold coldBacklogs
+	cold  coldBacklogs
+	lines waitingLines
 
 	discarded *metrics.Counter // see Backlog
 
