@@ -40,10 +40,12 @@ func (b *Budget) Available() int64 {
 }
 
 // TryAcquire acquires bytes if they are free and nobody is waiting.
-func (b *Budget) TryAcquire(bytes int64) bool {
+func (b *Budget) TryAcquire(bytes int64) bool { return b.tryAcquire(bytes, false) }
+
+func (b *Budget) tryAcquire(bytes int64, overtakes bool) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.queue) > 0 || b.available < bytes {
+	if len(b.queue) > 0 && !overtakes || b.available < bytes {
 		return false
 	}
 	b.available -= bytes

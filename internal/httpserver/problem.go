@@ -117,6 +117,10 @@ func AppendString[S ~string | ~[]byte](b []byte, s S) []byte {
 	for plain < len(s) && s[plain] >= ' ' && s[plain] < 0x7f && s[plain] != '"' && s[plain] != '\\' {
 		plain++
 	}
+	if len(s) > largeStringBytes {
+		// Growing step by step would leave several copies behind. The margin is for the members that follow.
+		b = slices.Grow(b, plain+StringBytes(s[plain:])+4<<10)
+	}
 	b = append(append(b, '"'), s[:plain]...)
 	for _, r := range string(s[plain:]) {
 		switch {

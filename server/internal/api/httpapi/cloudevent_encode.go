@@ -79,7 +79,7 @@ func appendData(b, value []byte, form cloudevents.Form) []byte {
 	case value == nil:
 		return b
 	case form == cloudevents.FormText && utf8.Valid(value):
-		return appendMember(b, "data", string(value))
+		return httpserver.AppendString(append(b, `,"data":`...), value)
 	case form == cloudevents.FormJSON && utf8.Valid(value) && cloudevents.ValidJSON(value) &&
 		(len(value) <= 2*maxReadDepth || !errors.Is(cloudevents.CheckLimits(value, maxReadDepth), cloudevents.ErrTooDeep)):
 		return append(append(b, `,"data":`...), value...)

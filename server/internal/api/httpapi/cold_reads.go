@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/patience"
 )
@@ -26,58 +27,47 @@ func newColdReads(memory *responseMemory) *coldReads {
 	return &coldReads{memory: memory, turns: make(chan struct{}, min(maxColdReads, max(1, memory.total/memory.perResponse)))}
 }
 
-// pageBytes returns how large the page of a request may be.
+// pageBytes returns how large the page of a request may be. The rest of its memory is left for the encoding and
+// for the last event.
 func (c *coldReads) pageBytes(r *httpserver.Request) int {
-	return quotaOf(r).readable(c.memory.perResponse)
+	return quotaOf(r).readable(c.memory.perResponse / 3 * 2)
 }
 
-// A bodyReader returns the body of a response. Unless it is patient, it fails with apierr.ErrLoading
+// A bodyReader is a builder of events. Unless it is patient, it fails with apierr.ErrLoading
 // rather than return a short page.
-type bodyReader func(ctx context.Context, patient bool) ([]byte, error)
+type bodyReader func(ctx context.Context, room *budget.Reservation, patient bool) ([]byte, error)
 
 // respond responds with a page of events, within the memory for responses.
 func (c *coldReads) respond(r *httpserver.Request, read bodyReader) error {
-	held := int64(c.memory.perResponse)
-	if err := c.memory.await(r, held); err != nil {
-		return err
-	}
-	defer func() { c.memory.Release(held) }()
-	body, err := read(patience.None(r.Context), false)
+	size, err := c.memory.respond(r, func(room *budget.Reservation) ([]byte, error) {
+		// An ordinary page then needs only one attempt, and the number of reads at a time is bounded.
+		if err := room.Grow(c.memory.perResponse); err != nil {
+			return nil, err
+		}
+		return read(patience.None(r.Context), room, false)
+	})
 	if errors.Is(err, apierr.ErrLoading) && !prefers(r, "wait=0") {
-		c.memory.Release(held)
-		held = 0
-		body, held, err = c.readCold(r, read)
+		size, err = c.respondCold(r, read)
 	}
 	if err != nil {
 		return err
 	}
 	if !r.HTTP.IsHead() {
-		quotaOf(r).add(len(body))
+		quotaOf(r).add(size)
 	}
-	// Most responses are small, and a client may take long to receive one.
-	needed := min(held, int64(len(body)))
-	held -= needed
 	r.HTTP.Response.Header.SetContentType(contentBatch)
-	c.memory.send(r, body, needed)
 	return nil
 }
 
-// readCold returns a body and the memory that it has reserved for it.
-func (c *coldReads) readCold(r *httpserver.Request, read bodyReader) (body []byte, held int64, err error) {
+// respondCold reserves only the memory of the events that have arrived.
+func (c *coldReads) respondCold(r *httpserver.Request, read bodyReader) (size int, _ error) {
 	defer quotaOf(r).pause()()
 	ctx := patience.For(r.Context, c.memory.timeout/2) // That leaves time to send a short page.
 	select {
 	case c.turns <- struct{}{}:
 		defer func() { <-c.turns }()
 	case <-r.Context.Done():
-		return nil, 0, fmt.Errorf("too many reads are waiting: %w", apierr.ErrLoading)
+		return 0, fmt.Errorf("too many reads are waiting: %w", apierr.ErrLoading)
 	}
-	if body, err = read(ctx, true); err != nil {
-		return nil, 0, err
-	}
-	held = int64(min(len(body), c.memory.perResponse))
-	if err := c.memory.await(r, held); err != nil {
-		return nil, 0, err
-	}
-	return body, held, nil
+	return c.memory.respond(r, func(room *budget.Reservation) ([]byte, error) { return read(ctx, room, true) })
 }

@@ -12,8 +12,8 @@
 // problem document (RFC 9457), whose type is stable and listed in openapi.yaml.
 //
 // Everything that clients send is bounded: the headers of a request by maxHeaderBytes, its body by Config.MaxBodyBytes,
-// and the bodies of all requests together by Config.MaxBytesInFlight. The same limit applies separately to the responses
-// to reads. A read that waits for a version holds no memory.
+// and the bodies of all requests together by Config.MaxBytesInFlight. The same limit applies separately to the responses;
+// see response_memory.go. A read that waits for a version holds no memory.
 //
 // New, Serve and Close are called once each; Close may be called from any goroutine.
 package httpapi

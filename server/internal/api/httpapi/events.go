@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
 	"github.com/stela-db/stela/server/internal/events/subscription"
@@ -87,26 +88,36 @@ func (h *eventHandler) read(r *httpserver.Request) error {
 	if request.backward {
 		read = reader.ReadBackward
 	}
-	return h.coldReads.respond(r, func(ctx context.Context, patient bool) ([]byte, error) {
-		page, err := read(ctx, subscription.Limits{Events: request.limit, Bytes: h.coldReads.pageBytes(r)})
+	return h.coldReads.respond(r, func(ctx context.Context, room *budget.Reservation, patient bool) ([]byte, error) {
+		page, err := read(ctx, subscription.Limits{Events: request.limit, Bytes: h.coldReads.pageBytes(r), Reserve: room.Grow})
 		// A writer that asks for the newest match would take an empty page for none, and decide on that.
 		if err != nil || page.Loading && (!patient || len(page.Events) == 0) {
 			return nil, cmp.Or(err, apierr.ErrLoading)
 		}
 		h.setPlace(r, request, topic, &page)
-		return encodeTopicEvents(r.Variable("topic"), page.Events), nil
+		return encodeTopicEvents(room, r.Variable("topic"), page.Events)
 	})
 }
 
-func encodeTopicEvents(topic string, events []subscription.Event) []byte {
-	body := append(make([]byte, 0, subscription.Bytes(events)+len("[]\n")), '[')
+func encodeTopicEvents(room *budget.Reservation, topic string, events []subscription.Event) ([]byte, error) {
+	body := append(newBody(events), '[')
 	for i := range events {
 		if i > 0 {
 			body = append(body, ',')
 		}
-		body = appendTopicEvent(body, topic, &events[i])
+		e := &events[i]
+		if err := reserveJSON(room, len(body), e.Key, e.Value, e.Headers); err != nil {
+			return nil, err
+		}
+		body = appendTopicEvent(body, topic, e)
 	}
-	return append(body, ']', '\n')
+	return append(body, ']', '\n'), nil
+}
+
+// newBody returns a buffer for the JSON of events. A huge event gets its room only when its encoding is known.
+func newBody(events []subscription.Event) []byte {
+	const most = 4 << 20
+	return make([]byte, 0, min(subscription.Bytes(events)+len("[]\n"), most))
 }
 
 func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {

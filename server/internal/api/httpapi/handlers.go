@@ -38,7 +38,10 @@ func (p *parts) addHandlers(server *httpserver.Server, config *Config) {
 	coldReads, scans, cursors := newColdReads(p.memory), newScans(config, p.guard, p.memory), newCursorStore()
 	changes := &metadataChanges{broker: b, guard: p.guard, audit: p.audit, quotas: p.quotas}
 	repairs, address := &repairs{broker: b, audit: p.audit}, &kafkaAddress{}
-	routes := &router{http: server, counted: p.counted, broker: b, guard: p.guard, history: p.history, quotas: p.quotas, logger: config.Logger}
+	routes := &router{
+		http: server, counted: p.counted, broker: b, guard: p.guard, history: p.history, quotas: p.quotas, memory: p.memory,
+		logger: config.Logger,
+	}
 	for _, handler := range []interface{ addRoutes(*router) }{
 		&streamHandler{
 			store: p.store, guard: p.guard, audit: p.audit, history: p.history, memory: p.memory, coldReads: coldReads,
@@ -68,7 +71,7 @@ func (p *parts) addHandlers(server *httpserver.Server, config *Config) {
 		handler.addRoutes(routes)
 	}
 	if config.Registry != nil {
-		(&registryHandler{registry: config.Registry, guard: p.guard, audit: p.audit, memory: p.memory}).addRoutes(routes)
+		(&registryHandler{registry: config.Registry, guard: p.guard, audit: p.audit}).addRoutes(routes)
 	}
 	routes.add("GET", "/openapi.yaml", "openapi", anyUser, serveOpenAPI)
 }

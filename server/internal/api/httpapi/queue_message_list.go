@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/api/browse"
@@ -49,7 +50,9 @@ func (h *messageHandler) list(r *httpserver.Request) error {
 	}
 	// The records are read again for decoding. A list therefore holds no turn while it waits for the
 	// partitions' leaders, and no whole record while it waits for a turn.
-	return definite(h.scans.respondDecoded(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+	return definite(h.scans.respondDecoded(r, contentJSON, limits, func(
+		ctx context.Context, _ *budget.Reservation, limits browse.Limits,
+	) (scanResult, error) {
 		err := h.decodeListed(ctx, p.Topic(), messages, limits)
 		return scanResult{body: append(encodeListed(messages), '\n')}, err
 	}))

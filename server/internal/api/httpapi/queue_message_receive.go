@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/api/browse"
 	"github.com/stela-db/stela/server/internal/queues/queue"
@@ -28,34 +29,54 @@ func (h *messageHandler) receive(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
-	use, name := quotaOf(r), r.Variable("group")
-	resume, hasLeft := use.pause(), r.WatchClient()
-	messages, err := h.queues.Receive(r.Context, &queue.Receive{
-		Group: name, Topic: topic, Limit: limit, Bytes: use.readable(h.memory.perResponse / 2), Wait: wait, Busy: busy,
+	use := quotaOf(r)
+	request := queue.Receive{
+		Group: r.Variable("group"), Topic: topic, Limit: limit, Bytes: use.readable(h.memory.perResponse / 2), Busy: busy,
+	}
+	end := time.Now().Add(wait)
+	size, err := h.memory.respond(r, func(room *budget.Reservation) ([]byte, error) {
+		messages, err := h.lock(r, room, request, end)
+		if err != nil {
+			return nil, definite(err)
+		}
+		body, err := encodeMessages(room, messages, h.lockMillis(r))
+		if err == nil { // The login or the permissions may have been revoked during the waits.
+			err = cmp.Or(h.guard.reauthorize(r, queueWorker), h.guard.checkClient(r, access.Read, groupOf(r)))
+		}
+		if err != nil {
+			h.queues.Return(context.WithoutCancel(r.Context), request.Group, messages)
+		}
+		return body, err
 	})
-	if hasLeft() {
-		h.queues.Return(context.WithoutCancel(r.Context), name, messages)
-		messages = nil
-	}
-	if resume(); err != nil {
-		return definite(err)
-	}
-	body := appendMessages(nil, messages, h.lockMillis(r))
-	held := int64(min(len(body), h.memory.total))
-	// The login or the permissions may have been revoked during the waits.
-	if !h.memory.TryAcquire(held) && h.memory.Acquire(r.Context, held, h.memory.timeout) != nil {
-		err = outOfMemory("no memory for a response")
-	} else if err = cmp.Or(h.guard.reauthorize(r, queueWorker), h.guard.checkClient(r, access.Read, groupOf(r))); err != nil {
-		h.memory.Release(held)
-	}
 	if err != nil {
-		h.queues.Return(context.WithoutCancel(r.Context), name, messages)
 		return err
 	}
-	use.add(len(body))
+	use.add(size)
 	r.HTTP.Response.Header.SetContentType(contentJSON)
-	h.memory.send(r, body, held)
 	return nil
+}
+
+// lock locks messages for a client that is still there. It waits until end for the first one.
+func (h *messageHandler) lock(
+	r *httpserver.Request, room *budget.Reservation, request queue.Receive, end time.Time,
+) (messages []queue.Message, err error) {
+	defer quotaOf(r).pause()()
+	hasLeft := r.WatchClient()
+	request.Reserve = room.Grow
+	// After a wait for memory, another worker may have taken the message. The memory is not kept for the next one.
+	if room.Covers(freeResponseBytes + 1) {
+		messages, err = h.queues.Receive(r.Context, &request)
+	}
+	if err == nil && len(messages) == 0 {
+		room.Release()
+		request.Wait = max(0, time.Until(end))
+		messages, err = h.queues.Receive(r.Context, &request)
+	}
+	if hasLeft() {
+		h.queues.Return(context.WithoutCancel(r.Context), request.Group, messages)
+		return nil, err
+	}
+	return messages, err
 }
 
 func (h *messageHandler) parseReceive(r *httpserver.Request) (limit int, wait time.Duration, err error) {
@@ -75,13 +96,16 @@ func (h *messageHandler) parseReceive(r *httpserver.Request) (limit int, wait ti
 	return int(most), wait, nil
 }
 
-// appendMessages appends the schema Messages of openapi.yaml.
-func appendMessages(b []byte, messages []queue.Message, lockMillis int64) []byte {
-	b = append(b, `{"messages":[`...)
+// encodeMessages returns the schema Messages of openapi.yaml, for which it has grown room.
+func encodeMessages(room *budget.Reservation, messages []queue.Message, lockMillis int64) ([]byte, error) {
+	b := []byte(`{"messages":[`)
 	for i := range messages {
 		m := &messages[i]
 		if i > 0 {
 			b = append(b, ',')
+		}
+		if err := reserveJSON(room, len(b), m.Key, m.Value, m.Headers); err != nil {
+			return nil, err
 		}
 		b = appendRecord(b, &browse.Record{Event: m.Event, Outcome: browse.Outcome(m.Transaction)})
 		b = appendMember(b[:len(b)-1], "receipt", m.Receipt.String())
@@ -93,5 +117,6 @@ func appendMessages(b []byte, messages []queue.Message, lockMillis int64) []byte
 		}
 		b = append(strconv.AppendInt(append(b, `,"deliveries":`...), int64(m.Deliveries), 10), '}')
 	}
-	return append(strconv.AppendInt(append(b, `],"lockMs":`...), lockMillis, 10), '}')
+	b = append(strconv.AppendInt(append(b, `],"lockMs":`...), lockMillis, 10), '}')
+	return b, room.Grow(len(b))
 }

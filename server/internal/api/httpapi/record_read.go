@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
@@ -80,7 +81,9 @@ func (h *recordReadHandler) read(r *httpserver.Request) error {
 	if prefersToPage(r.Header("Accept"), isLines) {
 		contentType = contentLines
 	}
-	return h.scans.respondDecoded(r, contentType, read.Limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+	return h.scans.respondDecoded(r, contentType, read.Limits, func(
+		ctx context.Context, room *budget.Reservation, limits browse.Limits,
+	) (scanResult, error) {
 		read.Limits, read.search.Decoding = limits, limits.Decoding
 		limits.Decoding.Topic = r.Variable("topic")
 		read.Filter = read.search.Filter()
@@ -104,9 +107,9 @@ func (h *recordReadHandler) read(r *httpserver.Request) error {
 		result := scanResult{scanned: page.ScannedBytes}
 		if contentType == contentLines {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
-			result.body, err = h.recordLines(r.Variable("topic"), page.Records)
+			result.body, err = h.recordLines(room, r.Variable("topic"), page.Records)
 		} else {
-			result.body = appendRecordsPage(nil, &page, h.cursor(read, read.From), next, revision, unsealed, read.search)
+			result.body, err = encodeRecordsPage(room, &page, h.cursor(read, read.From), next, revision, unsealed, read.search)
 		}
 		return result, err
 	})
@@ -293,11 +296,16 @@ func (read *recordsRead) queryAfter(cursor string) string {
 	return values.Encode()
 }
 
-func appendRecordsPage(b []byte, page *browse.Page, start, next, revision, unsealed string, search browse.Search) []byte {
-	b = append(b, `{"records":[`...)
+func encodeRecordsPage(
+	room *budget.Reservation, page *browse.Page, start, next, revision, unsealed string, search browse.Search,
+) ([]byte, error) {
+	b := []byte(`{"records":[`)
 	for i := range page.Records {
 		if i > 0 {
 			b = append(b, ',')
+		}
+		if err := reserveRecord(room, len(b), &page.Records[i]); err != nil {
+			return nil, err
 		}
 		b = appendRecord(b, &page.Records[i])
 	}
@@ -312,13 +320,16 @@ func appendRecordsPage(b []byte, page *browse.Page, start, next, revision, unsea
 	if hint := search.Field.Hint(); hint != "" {
 		b = appendMember(b, "hint", hint)
 	}
-	return fmt.Appendf(b, `,"scanned":%d,"remaining":%d}`+"\n", page.Scanned, page.Remaining)
+	return fmt.Appendf(b, `,"scanned":%d,"remaining":%d}`+"\n", page.Scanned, page.Remaining), nil
 }
 
 // recordLines returns a download, in which the markers of truncations say what an upload has to repeat.
-func (h *recordReadHandler) recordLines(topic string, records []browse.Record) (b []byte, _ error) {
+func (h *recordReadHandler) recordLines(room *budget.Reservation, topic string, records []browse.Record) (b []byte, _ error) {
 	for i := range records {
 		r, line := &records[i], lineOf(&records[i].Event)
+		if err := reserveRecord(room, len(b), r); err != nil {
+			return nil, err
+		}
 		if _, ok := line.Marker(); ok && !r.Clipped {
 			p, err := h.broker.Partition(topic, r.Partition)
 			if err != nil {

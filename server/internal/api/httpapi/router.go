@@ -20,6 +20,7 @@ type router struct {
 	guard   *guard
 	history *histories
 	quotas  *throttler
+	memory  *responseMemory
 	logger  *slog.Logger
 }
 
@@ -30,6 +31,9 @@ const topicPattern = "/v1/topics/{topic+}"
 // that depend on the query or the body, which a comment at the call names.
 func (rt *router) add(method, path, name string, needed permission, handler httpserver.Handler) {
 	if !slices.Contains(healthRoutes, name) {
+		if method == fasthttp.MethodGet {
+			handler = rt.memory.bound(handler)
+		}
 		handler = rt.fromFloorOn(handler)
 	}
 	rt.handle(method, path, name, rt.checked(needed, handler))

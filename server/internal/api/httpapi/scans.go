@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/schemas"
@@ -49,30 +50,37 @@ type scanResult struct {
 	scanned int
 }
 
-// A scanner makes a response. It may be called several times.
-type scanner func(context.Context, browse.Limits) (scanResult, error)
+// A scanner makes a response, like a builder. It may be called several times.
+type scanner func(context.Context, *budget.Reservation, browse.Limits) (scanResult, error)
 
 // respond calls scan with the limits of a request, and responds with its result.
 func (s *scans) respond(r *httpserver.Request, contentType string, limits browse.Limits, scan scanner) error {
-	err := s.scanInTurn(patience.None(r.Context), r, s.turns, limits, scan)
-	if errors.Is(err, apierr.ErrLoading) {
-		err = s.scanInTurn(r.Context, r, s.coldTurns, limits, scan)
-	}
+	_, err := s.memory.respond(r, func(room *budget.Reservation) ([]byte, error) {
+		inRoom := func(ctx context.Context, limits browse.Limits) (scanResult, error) { return scan(ctx, room, limits) }
+		body, err := s.scanInTurn(patience.None(r.Context), r, s.turns, limits, inRoom)
+		if errors.Is(err, apierr.ErrLoading) {
+			return s.scanInTurn(r.Context, r, s.coldTurns, limits, inRoom)
+		}
+		return body, err
+	})
 	if err == nil {
 		r.HTTP.Response.Header.SetContentType(contentType)
 	}
 	return err
 }
 
-func (s *scans) scanInTurn(ctx context.Context, r *httpserver.Request, turns chan struct{}, limits browse.Limits, scan scanner) error {
+func (s *scans) scanInTurn(
+	ctx context.Context, r *httpserver.Request, turns chan struct{}, limits browse.Limits,
+	scan func(context.Context, browse.Limits) (scanResult, error),
+) ([]byte, error) {
 	use := quotaOf(r)
 	resume := use.pause()
-	// The turns bound the memory of running scans. Those that wait take none from the reads of streams.
+	// The turns bound the memory of the records that running scans have copied.
 	select {
 	case turns <- struct{}{}:
 		defer func() { <-turns }()
 	case <-r.Context.Done():
-		return outOfMemory("too many searches are running")
+		return nil, outOfMemory("too many searches are running")
 	}
 	resume()
 	// The other half of the response is left for the encoding.
@@ -80,17 +88,11 @@ func (s *scans) scanInTurn(ctx context.Context, r *httpserver.Request, turns cha
 	limits.Deadline = time.Now().Add(maxScanTime)
 	result, err := scan(ctx, limits)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	s.scanned.Add(int64(result.scanned))
 	use.add(max(result.scanned, len(result.body)))
-	use.pause()
-	held := int64(min(len(result.body), s.memory.total)) // One record may be larger than any budget.
-	if err := s.memory.reserve(r, held); err != nil {
-		return err
-	}
-	s.memory.send(r, result.body, held)
-	return nil
+	return result.body, nil
 }
 
 // parsePageLimits parses the parameters limit and clip.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/server/internal/api/browse"
@@ -55,8 +56,10 @@ func (s *scans) withDecoding(r *httpserver.Request, read func(d *browse.Decoding
 func (s *scans) respondDecoded(r *httpserver.Request, contentType string, limits browse.Limits, scan scanner) error {
 	return s.withDecoding(r, func(d *browse.Decoding, complete func() error) error {
 		limits.Decoding, limits.BytesOnly = d, contentType == contentLines
-		return s.respond(r, contentType, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
-			result, err := scan(ctx, limits)
+		return s.respond(r, contentType, limits, func(
+			ctx context.Context, room *budget.Reservation, limits browse.Limits,
+		) (scanResult, error) {
+			result, err := scan(ctx, room, limits)
 			if err != nil {
 				return result, err
 			}

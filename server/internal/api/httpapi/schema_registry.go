@@ -20,8 +20,6 @@ import (
 const (
 	// codeMember has the registry's code in a problem.
 	codeMember = "error_code"
-	// freeRegistryBytes is the size up to which a response takes nothing from responseMemory.
-	freeRegistryBytes = 64 << 10
 )
 
 // A registryHandler serves the built-in schema registry.
@@ -29,7 +27,6 @@ type registryHandler struct {
 	registry *registry.Registry
 	guard    *guard
 	audit    *auditor
-	memory   *responseMemory
 }
 
 // addRoutes adds the routes of the schema registry, which checks its own permissions. Clients
@@ -37,7 +34,11 @@ type registryHandler struct {
 func (h *registryHandler) addRoutes(routes *router) {
 	counted := routes.counted.Route("schema_registry")
 	for _, route := range registry.Routes() {
-		serve := afterBody(routes.quotas.throttle(access.RequestPercentage, func(r *httpserver.Request) error { return h.serve(&route, r) }))
+		serve := func(r *httpserver.Request) error { return h.serve(&route, r) }
+		if route.Method == fasthttp.MethodGet || route.Method == fasthttp.MethodPost { // A registration may be repeated.
+			serve = routes.memory.bound(serve)
+		}
+		serve = afterBody(routes.quotas.throttle(access.RequestPercentage, serve))
 		handler := routes.forThisCluster(h.guard.protect(anyUser, func(r *httpserver.Request) error {
 			// A body takes memory that all users share, so only a permitted request may send one.
 			if r.HTTP.IsPost() || r.HTTP.IsPut() {
@@ -72,16 +73,7 @@ func (h *registryHandler) serve(route *registry.Route, r *httpserver.Request) (e
 	if err != nil {
 		return registryProblem(err)
 	}
-	size := int64(min(len(response), h.memory.total))
-	if size <= freeRegistryBytes {
-		r.Bytes(fasthttp.StatusOK, registry.ContentType, response)
-		return nil
-	}
-	if err := h.memory.await(r, size); err != nil {
-		return err
-	}
-	r.HTTP.SetContentType(registry.ContentType)
-	h.memory.send(r, response, size)
+	r.Bytes(fasthttp.StatusOK, registry.ContentType, response)
 	return nil
 }
 

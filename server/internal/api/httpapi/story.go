@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/api/browse"
@@ -57,7 +58,9 @@ func (h *storyHandler) read(r *httpserver.Request) error {
 	if query["after"] != "" && follows != (from.Tail != nil) {
 		return badRequest("pass follow with every page of a story, or with none")
 	}
-	return h.scans.respondDecoded(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+	return h.scans.respondDecoded(r, contentJSON, limits, func(
+		ctx context.Context, room *budget.Reservation, limits browse.Limits,
+	) (scanResult, error) {
 		revisions := map[string]string{}
 		story := browse.Story{ID: query["id"], Open: func(name string) (browse.Topic, error) {
 			topic, err := h.broker.AppliedRecords(name)
@@ -89,16 +92,21 @@ func (h *storyHandler) read(r *httpserver.Request) error {
 		if err != nil {
 			return scanResult{}, err
 		}
-		body, err := h.encode(&page, len(story.Topics), topicsHidden, revisions)
+		body, err := h.encode(room, &page, len(story.Topics), topicsHidden, revisions)
 		return scanResult{body: body, scanned: page.ScannedBytes}, err
 	})
 }
 
-func (h *storyHandler) encode(page *browse.StoryPage, topics int, topicsHidden bool, revisions map[string]string) ([]byte, error) {
+func (h *storyHandler) encode(
+	room *budget.Reservation, page *browse.StoryPage, topics int, topicsHidden bool, revisions map[string]string,
+) ([]byte, error) {
 	b := []byte(`{"records":[`)
 	for i := range page.Records {
 		if i > 0 {
 			b = append(b, ',')
+		}
+		if err := reserveRecord(room, len(b), &page.Records[i].Record); err != nil {
+			return nil, err
 		}
 		b = appendRecord(b, &page.Records[i].Record)
 		topic := page.Records[i].Topic

@@ -56,25 +56,22 @@ func (h *streamHandler) appendError(r *httpserver.Request, err error, conditions
 // array. Their memory is reserved until p is sent. If there is none, the array is empty: the client has the
 // current version and can read the events itself.
 func (h *streamHandler) appendUnseenEvents(p *problem, topic string, events []broker.StreamEvent) []byte {
-	var needed int64
-	for i := range events {
-		needed += int64(len(events[i].Value))
-		for _, header := range events[i].Headers {
-			needed += int64(len(header.Key) + len(header.Value))
-		}
-	}
-	needed *= 2 // the array, and the response into which it is copied
-	list := []byte{'['}
-	if !h.memory.TryAcquire(needed) {
-		return append(list, ']')
-	}
-	p.Release = func() { h.memory.Release(needed) }
+	room, list := h.memory.NewReservation(freeResponseBytes), []byte{'['}
+	defer room.Release()
 	for i := range events {
 		if i > 0 {
 			list = append(list, ',')
 		}
+		if reserveJSON(room, len(list), nil, events[i].Value, events[i].Headers) != nil {
+			return []byte("[]")
+		}
 		list = appendEvent(list, topic, &events[i])
 	}
+	needed := 2 * len(list) // the array, and the response into which it is copied
+	if room.Grow(needed) != nil {
+		return []byte("[]")
+	}
+	p.Release = room.Keep(needed)
 	return append(list, ']')
 }
 

@@ -52,10 +52,6 @@ func (h *streamHandler) list(r *httpserver.Request) error {
 		body = appendMember(body, "next", cursor)
 	}
 	body = append(body, '}', '\n')
-	held := int64(min(len(body), h.memory.perResponse))
-	if err := h.memory.reserve(r, held); err != nil {
-		return err
-	}
 	if cursor != "" {
 		query := url.Values{"after": {cursor}, "limit": {strconv.Itoa(request.Limit)}}
 		if request.Prefix != "" {
@@ -67,7 +63,7 @@ func (h *streamHandler) list(r *httpserver.Request) error {
 		use.add(len(body))
 	}
 	r.HTTP.Response.Header.SetContentType(contentJSON)
-	h.memory.send(r, body, held)
+	r.HTTP.Response.SetBodyRaw(body)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/internal/events/eventstore"
@@ -53,8 +54,8 @@ func (h *streamHandler) read(r *httpserver.Request) error {
 		return err
 	}
 	resume()
-	err = h.coldReads.respond(r, func(ctx context.Context, patient bool) ([]byte, error) {
-		return h.readPages(ctx, r, request, query["type"], patient)
+	err = h.coldReads.respond(r, func(ctx context.Context, room *budget.Reservation, patient bool) ([]byte, error) {
+		return h.readPages(ctx, r, room, request, query["type"], patient)
 	})
 	if errors.Is(err, errNotModified) {
 		r.HTTP.Response.SetStatusCode(fasthttp.StatusNotModified)
@@ -116,7 +117,10 @@ func (h *streamHandler) awaitVersion(r *httpserver.Request, request *eventstore.
 
 // readPages reads pages of events until it has the requested number, the stream ends, or the response is
 // full. With types, it returns only events of these types.
-func (h *streamHandler) readPages(ctx context.Context, r *httpserver.Request, request *eventstore.ReadRequest, types []string, patient bool) ([]byte, error) {
+func (h *streamHandler) readPages(
+	ctx context.Context, r *httpserver.Request, room *budget.Reservation, request *eventstore.ReadRequest,
+	types []string, patient bool,
+) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
 	topic, most := h.store.topicID(request.Topic), h.coldReads.pageBytes(r)
@@ -128,6 +132,7 @@ func (h *streamHandler) readPages(ctx context.Context, r *httpserver.Request, re
 	selected, skipped, skippedBytes := ofTypes(types), 0, 0
 	for first := true; ; first = false {
 		page := *request
+		page.Reserve = room.Grow
 		// One event beyond the limit shows whether any remain, which the version does not with until.
 		// The more a filter has skipped, the larger the pages get.
 		page.From, page.Limit = next, min(limit-count+1+skipped, readPageSize)
@@ -171,15 +176,36 @@ func (h *streamHandler) readPages(ctx context.Context, r *httpserver.Request, re
 			if count++; count > 1 {
 				body = append(body, ',')
 			}
-			if body = appendEvent(body, request.Topic, e); withRecords {
-				body = addRecord(body, request.Key, e)
+			if body, err = appendStreamEvent(body, room, request, e, withRecords); err != nil {
+				return nil, err
 			}
 		}
 		if len(got.Events) == 0 || next < got.Start || next > lastVersion {
 			break
 		}
+		if count > 0 && len(body) >= most { // The next event may be huge, so it is not read just to see that it exists.
+			setNextLink(r, request, types, next, limit-count)
+			break
+		}
 	}
 	return h.finishRead(r, body, topic, lastVersion)
+}
+
+// appendStreamEvent appends an event, and perhaps its record, once it has the memory for them.
+func appendStreamEvent(
+	b []byte, room *budget.Reservation, request *eventstore.ReadRequest, e *broker.StreamEvent, withRecord bool,
+) ([]byte, error) {
+	if err := reserveJSON(room, len(b), nil, e.Value, e.Headers); err != nil {
+		return nil, err
+	}
+	b = appendEvent(b, request.Topic, e)
+	if !withRecord {
+		return b, nil
+	}
+	if err := reserveJSON(room, len(b), request.Key, e.Value, e.Headers); err != nil {
+		return nil, err
+	}
+	return addRecord(b, request.Key, e), nil
 }
 
 // endsPage reports whether a read that has advanced responds with a link instead of an error.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/subscription"
@@ -60,10 +61,12 @@ func (h *replayHandler) replay(r *httpserver.Request) error {
 			return definite(cursorProblem(err))
 		}
 	}
-	err = h.coldReads.respond(r, func(ctx context.Context, _ bool) (body []byte, _ error) {
+	err = h.coldReads.respond(r, func(ctx context.Context, room *budget.Reservation, _ bool) (body []byte, _ error) {
 		most := max(1, h.coldReads.pageBytes(r))
+		// A page is no larger in this format than in memory.
+		reserve := func(bytes int) error { return room.Grow(len(body) + bytes) }
 		for _, stream := range wanted {
-			page, err := subscription.ReplayStream(ctx, topic, stream.key, stream.from, most-len(body))
+			page, err := subscription.ReplayStream(ctx, topic, stream.key, stream.from, most-len(body), reserve)
 			if len(wanted) > 1 && (errors.Is(err, apierr.ErrLoading) || errors.Is(err, apierr.ErrStorage)) {
 				page, err = subscription.Page{More: true}, nil // The client asks for it alone, so that it delays no other.
 			}

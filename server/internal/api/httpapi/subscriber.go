@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/internal/events/subscription"
 	"github.com/stela-db/stela/server/internal/security/access"
@@ -26,17 +27,17 @@ type subscriber struct {
 	user      string // whose quotas apply
 	grant     *grant
 
-	unmetered int   // bytes that were sent and not yet counted towards the quota
-	squeezed  bool  // the last page found no memory, so the next has one event
-	wanted    int64 // memory to wait for, because even one event found none
-	held      int64 // memory that is reserved for the next flush
+	unmetered int                 // bytes that were sent and not yet counted towards the quota
+	squeezed  bool                // a page has found no memory, so the next has one event
+	room      *budget.Reservation // for the page and its flush, until that is shared
 }
 
 // Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
 // that is free.
 func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscription.Limits, error) {
 	meters, memory := u.shared.meters, u.shared.memory
-	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes}
+	u.room.Release()
+	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes, Reserve: u.room.Grow}
 	if memory.Available() < int64(u.shared.totalMemory/2) {
 		limits.Bytes = freeFlushBytes / 2
 	}
@@ -54,42 +55,40 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 		}
 		limits.Bytes = byteRate.AtOnce(limits.Bytes)
 	}
-	if u.squeezed {
-		limits.Events = 1
-	}
-	if u.wanted > u.held {
+	if u.room.IsShort() && u.squeezed { // Even one event has found no memory.
 		u.shared.disconnectStalled()
-		if memory.Acquire(ctx, u.wanted, stallTimeout) != nil {
+		if u.room.Await(ctx, stallTimeout) != nil {
 			return subscription.Limits{}, ctx.Err() // After a mere timeout, the subscriber is asked again.
 		}
-		u.held, u.wanted = u.wanted, 0
+	} else if u.room.IsShort() {
+		u.room.Reset()
+		u.squeezed = true
+	}
+	if u.squeezed {
+		limits.Events = 1
 	}
 	return limits, nil
 }
 
 // Send implements subscription.Subscriber.
 func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, error) {
-	defer u.release()
+	defer u.room.Release()
 	if err := u.grant.renew(ctx); err != nil {
 		return false, err
 	}
-	flush, count := u.encode(page), len(page.Events)
+	flush, hasRoom := u.encode(page)
+	count := len(page.Events)
 	page.Events = nil // Only the flush stays in memory while a slow client reads it.
-	needed := int64(min(len(flush), u.shared.totalMemory))
-	large := count > 0 && needed > freeFlushBytes
+	if !hasRoom {
+		return false, nil
+	}
+	large := count > 0 && len(flush) > freeFlushBytes
 	if large {
-		flushes := u.shared.flushes
-		shared := flushes.join(flush, needed, &u.held)
-		if shared == nil {
-			if u.squeezed = true; count == 1 {
-				u.wanted = needed
-			}
-			return false, nil
-		}
-		defer flushes.leave(shared)
+		shared := u.shared.flushes.join(flush, u.room)
+		defer u.shared.flushes.leave(shared)
 		flush = shared.bytes
 	}
-	u.release()
+	u.room.Release()
 	if err := u.write(flush, large); err != nil {
 		return false, errSubscriberGone
 	}
@@ -129,23 +128,19 @@ func (s *subscriptions) disconnectStalled() {
 	}
 }
 
-func (u *subscriber) release() {
-	if u.held > 0 {
-		u.shared.memory.Release(u.held)
-		u.held = 0
-	}
-}
-
-// encode returns the messages for a page.
-func (u *subscriber) encode(page *subscription.Page) []byte {
+// encode returns the messages for a page, unless there is no memory for them.
+func (u *subscriber) encode(page *subscription.Page) (flush []byte, hasRoom bool) {
 	mark := u.shared.history.mark("")
 	if len(page.Events) == 0 {
-		return []byte("id: " + u.shared.history.issue(page.Position) + "\n\n")
+		return []byte("id: " + u.shared.history.issue(page.Position) + "\n\n"), true
 	}
 	var event []byte
-	flush := make([]byte, 0, subscription.Bytes(page.Events))
+	flush = newBody(page.Events)
 	for i := range page.Events {
 		e := &page.Events[i]
+		if reserveJSON(u.room, len(flush), e.Key, e.Value, e.Headers) != nil {
+			return nil, false
+		}
 		if u.oneStream {
 			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
 			flush = fmt.Appendf(flush, "id: %d%s\n", e.Version, mark)
@@ -154,7 +149,7 @@ func (u *subscriber) encode(page *subscription.Page) []byte {
 		}
 		flush = appendDataLines(flush, event)
 	}
-	return flush
+	return flush, u.room.Grow(len(flush)) == nil
 }
 
 // appendDataLines appends JSON as the data lines of a message, and ends the message. JSON has line breaks

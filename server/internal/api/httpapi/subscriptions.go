@@ -60,7 +60,7 @@ func newSubscriptions(config *Config, g *guard, h *histories, sentBytes *metrics
 		limit: config.MaxSubscriptions, limitPerIP: config.MaxSubscriptionsPerIP,
 		memory: memory, totalMemory: config.MaxBytesInFlight, sentBytes: sentBytes,
 		scheduler: subscription.NewScheduler(max(2, runtime.GOMAXPROCS(0)/2)),
-		flushes:   &flushes{memory: memory, seed: maphash.MakeSeed(), byHash: map[uint64]*sharedFlush{}},
+		flushes:   &flushes{seed: maphash.MakeSeed(), byHash: map[uint64]*sharedFlush{}},
 		open:      registry.Gauge("stela_http_subscriptions", "Open subscriptions to topics and streams."),
 		events:    registry.Counter("stela_http_subscription_events_total", "Events sent to subscribers."),
 		rejected:  registry.Counter("stela_http_subscriptions_rejected_total", "Subscriptions rejected because too many were open."),
@@ -86,6 +86,7 @@ func checkSubscribable(r *httpserver.Request) error {
 // start turns the response into server-sent events from a reader.
 func (s *subscriptions) start(r *httpserver.Request, reader subscription.Reader) error {
 	to := &subscriber{shared: s, topic: r.Variable("topic"), user: access.Anonymous.Name(), grant: s.guard.grantOf(r, access.Read, topicOf(r))}
+	to.room = s.memory.NewReservation(freeFlushBytes)
 	_, to.oneStream = reader.(*subscription.StreamReader)
 	if to.grant != nil {
 		to.user = to.grant.client.Principal.Name()
@@ -93,7 +94,7 @@ func (s *subscriptions) start(r *httpserver.Request, reader subscription.Reader)
 	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
 		s.open.Add(1)
 		defer s.open.Add(-1)
-		defer to.release()
+		defer to.room.Release()
 		to.out = w
 		if err := s.scheduler.Follow(ctx, reader, to); !errors.Is(err, errSubscriberGone) {
 			_, _ = w.Write(problemMessage(asProblem(s.logger, err))) // The connection is closed in any case.

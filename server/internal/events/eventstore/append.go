@@ -107,10 +107,11 @@ func (s *Store) appendLocal(ctx context.Context, p Partition, f *frame.Frame, ex
 }
 
 // withUnseen adds the events that the writer has not seen to a conflict, which saves it a read. It does
-// not wait for cold ones.
+// not wait for cold ones, and leaves out huge ones.
 func (s *Store) withUnseen(ctx context.Context, p Partition, key []byte, conflict streams.ConflictError) error {
 	from := int64(conflict.Expected) + 1
-	slice, err := s.readLocal(patience.None(ctx), p, &ReadRequest{Key: key, From: from, Limit: streams.MaxUnseen, MinVersion: -1})
+	request := &ReadRequest{Key: key, From: from, Limit: streams.MaxUnseen, MinVersion: -1, Reserve: s.checkForwardable}
+	slice, err := s.readLocal(patience.None(ctx), p, request)
 	if err == nil && slice.Start <= from { // Writers rely on the events following their version.
 		conflict.Unseen = slice.Events
 		conflict.Actual = max(conflict.Actual, slice.LastVersion)

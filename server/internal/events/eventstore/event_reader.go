@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"sort"
 
 	"github.com/stela-db/stela/internal/apierr"
@@ -21,6 +22,9 @@ type eventReader struct {
 	partition Partition
 	batches   BatchReader
 	key       []byte
+	backward  bool
+	// reserve is called before an event above maxReadBytes is copied. Its error ends the read.
+	reserve func(bytes int) error
 
 	wanted []index.StreamVersion
 	events []streams.StoredEvent // the stream's events from the last batch, without their versions
@@ -47,7 +51,8 @@ func (r *eventReader) event(version *index.StreamVersion) (streams.StoredEvent, 
 		return e, nil
 	}
 	r.events = r.events[:0]
-	if err := r.batches.ReadBatch(r.ctx, version.Offset, r.load); err != nil {
+	err := r.batches.ReadBatch(r.ctx, version.Offset, func(batch record.Batch) error { return r.load(batch, version.Offset) })
+	if err != nil {
 		return streams.StoredEvent{}, err
 	}
 	e, ok := r.find(version)
@@ -68,31 +73,49 @@ func (r *eventReader) find(version *index.StreamVersion) (streams.StoredEvent, b
 	return streams.StoredEvent{}, false
 }
 
-// load copies the stream's events out of a batch, up to the last one that is wanted.
-func (r *eventReader) load(batch record.Batch) error {
-	last := batch.BaseOffset()
+// load copies the event at an offset out of its batch, and about a page of those that the reader wants after it.
+func (r *eventReader) load(batch record.Batch, offset record.Offset) error {
+	first, last := offset, offset
 	for i := range r.wanted {
-		if offset := r.wanted[i].Offset; offset <= batch.LastOffset() {
-			last = max(last, offset)
+		if wanted := r.wanted[i].Offset; r.backward {
+			first = min(first, wanted)
+		} else if wanted <= batch.LastOffset() {
+			last = max(last, wanted)
 		}
 	}
-	for rec, err := range r.store.config.Records(batch) {
+	copied := 0
+	for rec, err := range r.store.config.BorrowRecords(batch) {
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
-		if batch.Offset(&rec) > last {
+		at := batch.Offset(&rec)
+		if at > last || copied > maxReadBytes && !r.backward {
 			break
 		}
-		if rec.Key == nil || !bytes.Equal(rec.Key, r.key) {
+		if at < first || rec.Key == nil || !bytes.Equal(rec.Key, r.key) {
 			continue
 		}
-		e := streams.StoredEvent{Partition: r.partition.Number(), Offset: batch.Offset(&rec), Timestamp: batch.Timestamp(&rec)}
+		e := streams.StoredEvent{Partition: r.partition.Number(), Offset: at, Timestamp: batch.Timestamp(&rec)}
+		e.Value, e.Headers = rec.Value, rec.Headers
+		size := eventBytes(&e)
+		if size > maxReadBytes {
+			if at != offset {
+				continue
+			}
+			if err := r.reserve(size); err != nil {
+				return err
+			}
+		}
 		e.Value = bytes.Clone(rec.Value) // A null value stays nil.
 		e.Headers = make([]record.Header, len(rec.Headers))
 		for i, h := range rec.Headers {
 			e.Headers[i] = record.Header{Key: bytes.Clone(h.Key), Value: bytes.Clone(h.Value)}
 		}
-		r.events = append(r.events, e)
+		for r.backward && copied > maxReadBytes { // A backward reader needs the last ones.
+			copied -= eventBytes(&r.events[0])
+			r.events = slices.Delete(r.events, 0, 1)
+		}
+		r.events, copied = append(r.events, e), copied+size
 	}
 	return nil
 }

@@ -77,6 +77,7 @@ func withCluster(t *testing.T, test func(t *testing.T, c *fakeCluster)) {
 		for _, node := range []int32{follower, leader} { // The handlers of the last store remain.
 			c.stores[node] = New(Config{
 				Node: node, Cluster: c, Transport: c, Index: db, Pool: frame.NewPool(0), Now: time.Now, Records: records,
+				BorrowRecords: records,
 			})
 		}
 		test(t, c)

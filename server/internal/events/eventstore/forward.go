@@ -124,6 +124,7 @@ func (s *Store) handleRead(ctx context.Context, r *rpc.Reader, w *rpc.Writer) er
 	if r.Invalid || request.Limit < 1 || request.Limit > MaxReadEvents {
 		return fmt.Errorf("malformed read request: %w", apierr.ErrInvalidRequest)
 	}
+	request.Reserve = s.checkForwardable
 	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
 		slice, err := s.readLocal(patience.For(ctx, wait), p, &request)
 		if err != nil {
@@ -134,9 +135,14 @@ func (s *Store) handleRead(ctx context.Context, r *rpc.Reader, w *rpc.Writer) er
 		if slice.Start > 0 {
 			w.Int(slice.Start)
 		}
-		if len(*w) > rpc.MaxBytes {
-			return fmt.Errorf("event of %d bytes, read it from its leader, node %d: %w", len(*w), s.config.Node, apierr.ErrMessageTooLarge)
-		}
-		return nil
+		return s.checkForwardable(len(*w))
 	})
+}
+
+// checkForwardable returns an error for an event that does not fit into a message between nodes.
+func (s *Store) checkForwardable(bytes int) error {
+	if bytes > rpc.MaxBytes {
+		return fmt.Errorf("event of %d bytes, read it from its leader, node %d: %w", bytes, s.config.Node, apierr.ErrMessageTooLarge)
+	}
+	return nil
 }

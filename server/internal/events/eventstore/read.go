@@ -34,7 +34,13 @@ type ReadRequest struct {
 	// MinVersion makes the read wait until the stream has this version or the context ends. With -1
 	// it does not wait.
 	MinVersion int64
+	// Reserve, unless nil, is called before this node copies an event that is larger than an ordinary result.
+	// Its error ends the read.
+	Reserve func(bytes int) error
 }
+
+// errResultFull ends a read before an event that needs a result of its own.
+var errResultFull = errors.New("the result is full")
 
 // A Slice is the result of a read.
 type Slice struct {
@@ -83,9 +89,18 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 	if err != nil {
 		return Slice{}, err
 	}
-	r := eventReader{ctx: ctx, store: s, partition: p, batches: p.OpenBatches(), key: request.Key}
+	r := eventReader{ctx: ctx, store: s, partition: p, batches: p.OpenBatches(), key: request.Key, backward: request.Backward}
 	defer r.batches.Close()
 	slice := Slice{LastVersion: head, Start: start.Start}
+	r.reserve = func(bytes int) error {
+		switch {
+		case len(slice.Events) > 0:
+			return errResultFull
+		case request.Reserve == nil:
+			return nil
+		}
+		return request.Reserve(bytes)
+	}
 	from, size := request.From, 0
 	last := int64(math.MaxInt64)
 	if !request.Until.IsZero() {
@@ -112,11 +127,11 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 		}
 		r.prefetch(versions, slice.Start, last)
 		for i := range versions {
-			if versions[i].Version > last || versions[i].Version < slice.Start {
+			if versions[i].Version > last || versions[i].Version < slice.Start || size > maxReadBytes {
 				return slice, nil
 			}
 			event, err := r.event(&versions[i])
-			if errors.Is(err, apierr.ErrStorage) && len(slice.Events) > 0 {
+			if errors.Is(err, errResultFull) || errors.Is(err, apierr.ErrStorage) && len(slice.Events) > 0 {
 				return slice, nil // The caller meets the error if it needs more.
 			}
 			if err != nil {

@@ -36,6 +36,8 @@ type Config struct {
 	Now       func() time.Time // the cluster's time of day
 	// Records yields the records of a batch, within the node's limits on decompression.
 	Records func(record.Batch) iter.Seq2[record.Record, error]
+	// BorrowRecords is Records for a loop that keeps no bytes and reads no other batch.
+	BorrowRecords func(record.Batch) iter.Seq2[record.Record, error]
 }
 
 // A Cluster finds topics and partitions in this node's metadata. Its errors go to the client.

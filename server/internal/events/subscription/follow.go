@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/apierr"
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/internal/patience"
 )
@@ -36,7 +37,8 @@ type Reader interface {
 // A Subscriber receives the pages of a subscription. An error from it ends the subscription.
 type Subscriber interface {
 	// Ready returns the limits of the next page, and may wait first. busy is the time spent reading
-	// since the last call. With zero limits the subscriber only gets its position and is asked again.
+	// since the last call. With zero limits the subscriber only gets its position and is asked again. It is also
+	// asked again when Limits.Reserve has returned budget.ErrShort.
 	Ready(ctx context.Context, busy time.Duration) (Limits, error)
 	// Send delivers a page, which has no events if it is a heartbeat. If the subscriber has no room
 	// for the events it returns false, and they are read again after the next call of Ready.
@@ -77,7 +79,7 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 		if err != nil {
 			return err
 		}
-		if limits == (Limits{}) {
+		if limits.Events == 0 {
 			if _, err := to.Send(ctx, &Page{Position: r.position()}); err != nil {
 				return err
 			}
@@ -87,6 +89,9 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 		grown.clear() // The read sees whatever has raised it.
 		var page Page
 		page, busy, err = s.read(ctx, r, limits)
+		if errors.Is(err, budget.ErrShort) {
+			continue // Ready waits for the memory.
+		}
 		stuck := errors.Is(err, apierr.ErrLoading)
 		if err != nil && !stuck {
 			return err

@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,12 +48,13 @@ func NewStreamReader(topic Topic, key []byte, from int64, filter Filter) (*Strea
 }
 
 // ReplayStream returns a page of about so many bytes from a version on. It has truncated events too, as a read of the topic does.
-func ReplayStream(ctx context.Context, topic Topic, key []byte, from int64, bytes int) (Page, error) {
+// reserve is that of Limits.
+func ReplayStream(ctx context.Context, topic Topic, key []byte, from int64, bytes int, reserve func(int) error) (Page, error) {
 	r := StreamReader{
 		topic: topic, partition: streams.PartitionFor(key, topic.Partitions()), key: key,
 		filter: func(*Event) bool { return true }, next: from, truncated: true,
 	}
-	return r.Read(ctx, Limits{Events: streamPageVersions, Bytes: bytes})
+	return r.Read(ctx, Limits{Events: streamPageVersions, Bytes: bytes, Reserve: reserve})
 }
 
 // Read returns the next events of the stream that are not truncated. It does not move the reader.
@@ -108,6 +110,9 @@ func (r *StreamReader) readVersions(ctx context.Context, page *Page, left *allow
 				return false
 			}
 			if left.selects(r.filter, e) {
+				if !left.reserves(e.size()) {
+					return false
+				}
 				left.take(e)
 				e.Version = versions[0].Version
 				page.Events = append(page.Events, e.Clone())
@@ -115,7 +120,7 @@ func (r *StreamReader) readVersions(ctx context.Context, page *Page, left *allow
 			next, versions = versions[0].Version+1, versions[1:]
 			return !left.spent()
 		})
-		if err != nil {
+		if err := cmp.Or(err, left.err); err != nil {
 			return next, err
 		}
 		if prefetched -= adjacent; len(versions) == before {

@@ -191,7 +191,7 @@ func TestAReadExaminesABoundedPart(t *testing.T) {
 	for cursor, read := range map[string]func(*TopicReader, context.Context, Limits) (Page, error){"": (*TopicReader).Read, AtEnd: (*TopicReader).ReadBackward} {
 		examined := 0
 		r := must(NewTopicReader(topic, cursor, func(*Event) bool { examined++; return false }))
-		if page := must(read(r, t.Context(), Limits{10, 1 << 20})); !page.More || page.Position == r.position() || examined > maxScanRecords+backwardWindow {
+		if page := must(read(r, t.Context(), Limits{Events: 10, Bytes: 1 << 20})); !page.More || page.Position == r.position() || examined > maxScanRecords+backwardWindow {
 			t.Errorf("from %q: %+v after %d records", cursor, page, examined)
 		}
 	}
@@ -248,7 +248,7 @@ type recorder struct {
 }
 
 func (*recorder) Ready(context.Context, time.Duration) (Limits, error) {
-	return Limits{7, 1 << 20}, nil
+	return Limits{Events: 7, Bytes: 1 << 20}, nil
 }
 
 func (r *recorder) Send(_ context.Context, page *Page) (bool, error) {

@@ -123,8 +123,13 @@ func Bytes(events []Event) (n int) {
 // A Filter selects events. It sees them without their versions.
 type Filter func(*Event) bool
 
-// Limits bound a page. Both are positive, and a page may exceed Bytes by one event.
-type Limits struct{ Events, Bytes int }
+// Limits bound a page.
+type Limits struct {
+	// Both are positive, and a page may exceed Bytes by one event.
+	Events, Bytes int
+	// Reserve, unless nil, is called with the size that the page is about to have. Its error ends the read.
+	Reserve func(bytes int) error
+}
 
 // A Page is the result of one read.
 type Page struct {
@@ -155,6 +160,8 @@ const (
 type allowance struct {
 	Limits
 	scanRecords, scanBytes int
+	taken                  int   // bytes of the page
+	err                    error // of Reserve
 }
 
 func newAllowance(limits Limits) *allowance {
@@ -176,4 +183,13 @@ func (a *allowance) selects(filter Filter, e *Event) bool {
 func (a *allowance) take(e *Event) {
 	a.Events--
 	a.Bytes -= e.size()
+	a.taken += e.size()
+}
+
+// reserves reports whether there is memory to copy so many bytes besides the page. Otherwise the read ends with err.
+func (a *allowance) reserves(bytes int) bool {
+	if a.Reserve != nil {
+		a.err = a.Reserve(a.taken + bytes)
+	}
+	return a.err == nil
 }

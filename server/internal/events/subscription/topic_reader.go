@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,12 +135,16 @@ func (r *TopicReader) scanForward(ctx context.Context, topic Topic, page *Page, 
 	next := from
 	err := topic.Scan(ctx, p, from, end, func(e *Event) bool {
 		if left.selects(r.filter, e) {
+			if !left.reserves(e.size()) {
+				return false
+			}
 			left.take(e)
 			page.Events = append(page.Events, e.Clone())
 		}
 		next = e.Offset + 1
 		return !left.spent()
 	})
+	err = cmp.Or(err, left.err)
 	if err == nil && !left.spent() {
 		next = end
 	}
@@ -158,6 +163,9 @@ func (r *TopicReader) scanBackward(ctx context.Context, topic Topic, page *Page,
 			if !left.selects(r.filter, e) {
 				return true
 			}
+			if !left.reserves(size + e.size()) {
+				return false
+			}
 			window, size = append(window, e.Clone()), size+e.size()
 			for len(window) > left.Events || size-window[0].size() >= left.Bytes {
 				from, size = window[0].Offset+1, size-window[0].size()
@@ -165,7 +173,7 @@ func (r *TopicReader) scanBackward(ctx context.Context, topic Topic, page *Page,
 			}
 			return true
 		})
-		if err != nil {
+		if err := cmp.Or(err, left.err); err != nil {
 			return to, err
 		}
 		for _, e := range slices.Backward(window) {

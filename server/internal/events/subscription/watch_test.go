@@ -25,7 +25,7 @@ func (c *wakeCounter) Ready(context.Context, time.Duration) (Limits, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.reads++
-	return Limits{1 << 20, 1 << 30}, nil
+	return Limits{Events: 1 << 20, Bytes: 1 << 30}, nil
 }
 
 func (c *wakeCounter) Send(_ context.Context, page *Page) (bool, error) {

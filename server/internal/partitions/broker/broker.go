@@ -97,6 +97,7 @@ func New(config Config) (*Broker, error) {
 		b.logger = slog.New(slog.DiscardHandler)
 	}
 	b.decompressor.semaphore = make(chan struct{}, 2*runtime.GOMAXPROCS(0))
+	b.decompressor.largeTurn = make(chan struct{}, 1)
 	b.decompressor.limit = config.Limits.MaxDecompressedBytes
 	b.partitions.table = map[record.Partition]*partitionState{}
 	b.shards.Store(new([]*shard))

@@ -22,7 +22,7 @@ func (b *Broker) Streams() *eventstore.Store { return b.streams }
 func (b *Broker) newEventStore() *eventstore.Store {
 	return eventstore.New(eventstore.Config{
 		Node: b.config.Node, Cluster: replicaFinder{b}, Transport: b.config.Replication, Index: b.config.Index,
-		Pool: b.config.Pool, Now: b.clock.Now, Records: b.decompressor.records,
+		Pool: b.config.Pool, Now: b.clock.Now, Records: b.decompressor.records, BorrowRecords: b.decompressor.borrowRecords,
 	})
 }
 

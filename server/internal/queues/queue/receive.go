@@ -45,6 +45,9 @@ type Receive struct {
 	Bytes int           // of all messages; the first may exceed it
 	Wait  time.Duration // for the first message
 	Busy  bool          // as in delivery.Request
+	// Reserve, unless nil, is called with the size that the messages are about to have. After an error, the
+	// record stays in the queue, and the Receive returns the messages that it has, or that error.
+	Reserve func(bytes int) error
 }
 
 // A receiver collects the messages of one Receive.
@@ -220,16 +223,23 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 // the offsets that it could not use.
 func (s *Service) collect(ctx context.Context, r *receiver, id record.Partition, ranges []delivery.Range) (unused []Acknowledgement, err error) {
 	used, before := map[record.Offset]bool{}, len(r.messages)
+	var noMemory error
 	p, err := s.broker.PartitionByNumber(id)
 	if err == nil && !r.full {
 		err = s.readRanges(ctx, p, ranges, func(e *subscription.Event, deliveries int32) bool {
 			size := sizeOf(e)
-			if r.full = len(r.messages) > 0 && r.bytes+size > r.Bytes; !r.full {
+			r.full = len(r.messages) > 0 && r.bytes+size > r.Bytes
+			if !r.full && r.Reserve != nil {
+				noMemory = r.Reserve(r.bytes + size)
+				r.full = noMemory != nil
+			}
+			if !r.full {
 				r.messages = append(r.messages, Message{Event: clone(e), Receipt: Receipt{id, e.Offset, r.holder}, Deliveries: deliveries})
 				r.bytes, used[e.Offset] = r.bytes+size, true
 			}
 			return !r.full
 		})
+		err = cmp.Or(err, noMemory)
 	}
 	if failure := markTransactions(p, r.messages[before:]); failure != nil {
 		r.messages, used, err = r.messages[:before], nil, failure
