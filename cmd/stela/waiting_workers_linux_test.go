@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -33,6 +34,7 @@ func TestTenThousandWorkers(t *testing.T) {
 		t.Skipf("needs ulimit -n %d", files)
 	}
 	c := newTestCluster(t, 1)
+	c.Env = append(process.Environment(), "GOGC=100") // A higher value for the tests must not reach the node.
 	c.StartAll()
 	c.createTopic("mail", 8, nil)
 	mustStela(t, "", "queue", "create", "senders", "--topic", "mail", "--brokers", c.Kafka(1), "--http", c.HTTP(1))
@@ -144,9 +146,9 @@ func (p *waitingWorkers) work(conn net.Conn) error {
 }
 
 // peakBytes returns the most resident memory that a process has had.
-func peakBytes(t *testing.T, process int) int64 {
+func peakBytes(t *testing.T, id int) int64 {
 	t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", process))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", id))
 	if err != nil {
 		t.Fatal(err)
 	}
