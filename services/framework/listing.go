@@ -176,7 +176,7 @@ func (l *listingWriter) addPending(ctx context.Context, to *checkpoints.Listing,
 			return err
 		}
 		p := &pending[i]
-		item.Name, item.Key, item.State, item.Attempts = p.Name, p.Key, p.State, p.Attempts
+		item.Name, item.Key, item.State = p.Name, p.Key, p.State
 		item.At = cmp.Or(p.Due, p.FailingSince)
 		if i < len(calls.Items) {
 			to.Calls = append(to.Calls, item)

@@ -11,7 +11,7 @@ import { Cluster } from './cluster.js';
 
 /** @import { BrowserContextOptions } from 'playwright-core' */
 /** @typedef {'light' | 'dark' | 'phone'} Look */
-/** @typedef {{ name: string, url: string, published?: Look[], seconds?: number, height?: number, prepare?: (tab: Tab) => Promise<unknown> }} Shot */
+/** @typedef {{ name: string, url: string, published?: Look[], seconds?: number, height?: number, isLong?: boolean, prepare?: (tab: Tab) => Promise<unknown> }} Shot */
 
 /** @type {Record<Look, BrowserContextOptions>} */
 const looks = {
@@ -112,9 +112,9 @@ const shots = [
   { name: 'streams', url: `${open}/streams?topic=order-events` },
   { name: 'stream', url: `${open}/stream?topic=order-events&key=order-1042`, published: ['dark'], prepare: (tab) => tab.expand('order.placed') },
   { name: 'story', url: `${open}/story?id=order-1042`, published: ['light'], height: 960 },
-  { name: 'services', url: `${open}/services`, seconds: 3 },
-  { name: 'service', url: `${open}/service?name=order`, height: 1400, seconds: 3 },
-  { name: 'calls', url: `${open}/service?name=notification`, height: 1100, seconds: 3 },
+  { name: 'services', url: `${open}/services`, prepare: (tab) => tab.sees('notification has 2 failing calls') },
+  { name: 'service', url: `${open}/service?name=order`, isLong: true, prepare: (tab) => tab.sees('order-1045', 'order-1047', 'unpaid') },
+  { name: 'calls', url: `${open}/service?name=notification`, isLong: true, prepare: (tab) => tab.sees('order-1044', 'no mailbox') },
   { name: 'transactions', url: `${open}/transactions`, published: ['light'], height: 440 },
   { name: 'schemas', url: `${secure}/schemas` },
   { name: 'subject', url: `${secure}/subject?name=orders-value` },
@@ -131,13 +131,13 @@ const shots = [
  * @param {Shot} shot
  * @param {Look} look
  */
-async function take({ name, url, seconds = 1, height = 800, prepare }, look) {
+async function take({ name, url, seconds = 1, height = 800, isLong, prepare }, look) {
   const tab = await Tab.open(browser, url, { viewport: { width: 1280, height }, ...looks[look] });
   await tab.page.goto(url);
   if (url.startsWith(secure) && name !== 'login') await tab.logIn('admin');
   await prepare?.(tab);
   await setTimeout(1000 * seconds);
-  await tab.page.screenshot({ path: join(directory, `console-${name}-${look}.png`) });
+  await tab.page.screenshot({ path: join(directory, `console-${name}-${look}.png`), fullPage: isLong });
   await tab.close();
 }
 

@@ -31,10 +31,9 @@ type Item struct {
 	// position is zero if the service knows no such record.
 	OfStream bool `json:"ofStream,omitempty"`
 
-	// Name, Key and Attempts are those of a call or a timer.
-	Name     string `json:"name,omitempty"`
-	Key      string `json:"key,omitempty"`
-	Attempts int    `json:"attempts,omitempty"`
+	// Name and Key are those of a call or a timer.
+	Name string `json:"name,omitempty"`
+	Key  string `json:"key,omitempty"`
 	// State is that in the list of calls or timers, or Behind for a parked input.
 	State string `json:"state,omitempty"`
 	// At is the time of a call's first failure, the due time of a timer, or the time of an input.

@@ -140,8 +140,8 @@ function itemOf(item) {
   return {
     topic: textOf(item.topic), partition: numberOf(item.partition), offset: numberOf(item.offset),
     ofStream: item.ofStream === true, name: textOf(item.name), key: textOf(item.key), state: textOf(item.state),
-    attempts: numberOf(item.attempts), at: timeOf(item.at),
-    sealed: textOf(item.cause).slice(0, maxSealed), withheld: item.withheld === true, isUnlisted: false,
+    at: timeOf(item.at), sealed: textOf(item.cause).slice(0, maxSealed),
+    withheld: item.withheld === true, isUnlisted: false,
   };
 }
 

@@ -92,7 +92,9 @@ export function emptyState(text, command, more) {
  * @param {string[]} commands
  */
 export function commandList(commands) {
-  return commands.length > 0 && h('div', { class: 'commands' }, commands.map((command) => h('pre', {}, command)));
+  // A browser would otherwise break a line between the dashes of a flag.
+  const wordsOf = (/** @type {string} */ command) => command.split(/(--[a-z]{2,12}\b)/).map((part, i) => (i % 2 ? h('span', {}, part) : part));
+  return commands.length > 0 && h('div', { class: 'commands' }, commands.map((command) => h('pre', {}, wordsOf(command))));
 }
 
 /** @param {...[label: string, value: Child]} figures */

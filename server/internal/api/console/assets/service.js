@@ -180,7 +180,7 @@ function entryOf(service, row, now) {
       return { title: input, label, detail: reasonOf(row), commands };
     }
     case 'calls': {
-      const since = h('span', { class: 'muted' }, `since ${time}, at least ${plural(row.attempts, 'attempt')}`);
+      const since = h('span', { class: 'muted' }, `since ${time}`);
       const state = badge(shorten(row.state === 'responded' ? 'handler fails' : row.state.replace('-', ' '), 20), 'bad');
       const detail = cause || (row.state === 'given-up' ? 'It waits for an OnFailure handler.' : reasonOf(row));
       return { title: row.name, label: [state, since], detail, commands: effectCommands(instance, 'call', row) };

@@ -155,6 +155,6 @@ export function instancesBadge({ isDown, live, unnamed }) {
  * @param {import('./widgets.js').Tone} tone
  */
 export function problemCount(n, isComplete, tone = 'bad') {
-  if (n > 0) return badge(isComplete ? count(n) : `at least ${count(n)}`, tone);
+  if (n > 0) return isComplete ? h('span', { class: `badge count ${tone}` }, count(n)) : badge(`at least ${count(n)}`, tone);
   return isComplete ? '0' : h('span', { class: 'muted' }, 'unknown');
 }

@@ -93,7 +93,8 @@ function problemsOf(s, parked) {
   const name = shorten(s.name, 60);
   /** @type {(headline: string, detail?: string) => HTMLElement} */
   const problem = (headline, detail) => notice(
-    'bad', `${name} has ${headline}.`, detail && h('p', {}, detail), link('service', { name: s.name }, `Open ${name}`),
+    'bad', `${name} has ${headline}.`,
+    h('div', { class: 'row links' }, detail && h('span', {}, detail), link('service', { name: s.name }, `Open ${name}`)),
   );
   const key = parked?.stream === undefined ? '' : `Key ${shorten(parked.stream, 80)}: `;
   return [
