@@ -43,30 +43,42 @@ func (c *cluster) wantChains(want bool, chains ...backup.Chain) {
 	}
 }
 
+func firstNodeOn(disk vfs.FS) func(*server.Config) {
+	return func(config *server.Config) {
+		if config.Node == 1 {
+			config.Storage = disk
+		}
+	}
+}
+
+// recover starts a single node from the disk of a stopped one.
+func (c *cluster) recover(disk vfs.FS) *cluster {
+	c.t.Helper()
+	_, err := server.Recover(server.RecoverConfig{Data: "data", Storage: disk, Accept: true})
+	c.check(err)
+	return c.startOn(disk)
+}
+
+func (c *cluster) startOn(disk vfs.FS) *cluster {
+	started := &cluster{t: c.t, store: c.store}
+	started.connect(1, firstNodeOn(disk), c.backUp, shortRetention)
+	return started
+}
+
 func TestChainsOfTheReplacedClusterExpire(t *testing.T) {
 	eachInBubble(t, map[string]bool{"restored": false, "recovered": true}, func(t *testing.T, recovers bool) {
 		disk := vfs.NewMem()
-		useDisk := func(config *server.Config) {
-			if config.Node == 1 {
-				config.Storage = disk
-			}
-		}
-		c := start(t, 2, shortRetention, useDisk) // Only a node with peers gets a new cluster ID in a recovery.
+		c := start(t, 2, shortRetention, firstNodeOn(disk)) // Only a node with peers gets a new cluster ID in a recovery.
 		c.append("person", "secret")
-		time.Sleep(lossLimit)
-		at := time.Now()
-		writeFor(6, c) // The restored point is not in the last chain.
+		writeFor(6, c) // The cluster begins a second chain.
 		old := c.chains()
 		c.createBackup()
 		single := c.chains()[len(old)]
 		c.StopAll()
 		if recovers {
-			_, err := server.Recover(server.RecoverConfig{Data: "data", Storage: disk, Accept: true})
-			c.check(err)
-			c = &cluster{t: t, store: c.store}
-			c.connect(1, useDisk, c.backUp, shortRetention)
+			c = c.recover(disk)
 		} else {
-			c = c.restore(at, c.backUp, shortRetention)
+			c = c.restore(time.Time{}, c.backUp, shortRetention)
 		}
 		c.resumeRetention()
 		c.erase("person", 1)
@@ -131,6 +143,50 @@ func TestCloneKeepsTheChainsOfProductionAfterItsLoss(t *testing.T) {
 		}
 		if want := `--delete'" chain=` + last[len(last)-1].Name; strings.Count(output.String(), want) != 1 {
 			t.Errorf("the clone's log must have %q once:\n%s", want, &output)
+		}
+	})
+}
+
+func TestChainThatGoesOnAfterTheForkStays(t *testing.T) {
+	// Each function returns a clone that lacks production's last event, once production is lost.
+	lose := func(production *cluster) {
+		writeFor(1, production)
+		production.StopAll()
+	}
+	clones := map[string]func(production *cluster, disk vfs.FS) *cluster{
+		"running beside production": func(production *cluster, _ vfs.FS) *cluster {
+			defer lose(production)
+			return production.restore(time.Time{}, production.backUp, shortRetention)
+		},
+		"restored from an earlier point after the loss": func(production *cluster, _ vfs.FS) *cluster {
+			at := time.Now()
+			time.Sleep(time.Second)
+			lose(production)
+			return production.restore(at, production.backUp, shortRetention)
+		},
+		"recovered from an older disk": func(production *cluster, disk vfs.FS) *cluster {
+			older := vfs.NewMem()
+			production.Stop(1)
+			_, err := vfs.Clone(disk, older, "data", "data")
+			production.check(err)
+			production.Start(1)
+			time.Sleep(lossLimit)
+			lose(production)
+			return production.recover(older)
+		},
+	}
+	eachInBubble(t, clones, func(t *testing.T, makeClone func(*cluster, vfs.FS) *cluster) {
+		disk := vfs.NewMem()
+		production := start(t, 2, shortRetention, firstNodeOn(disk))
+		time.Sleep(lossLimit)
+		chain := production.chains()[0]
+		clone := makeClone(production, disk)
+		clone.resumeRetention()
+		time.Sleep(8 * time.Minute)
+		clone.wantChains(true, chain)
+		abandoned, err := backup.ListAbandoned(t.Context(), clone.store, time.Now())
+		if err != nil || !slices.Equal(abandoned, []string{chain.Name}) {
+			t.Errorf("the abandoned chains are %q, want %s: %v", abandoned, chain.Name, err)
 		}
 	})
 }

@@ -56,11 +56,11 @@ func TestIdleAncestorGetsTimeToRenewItsChain(t *testing.T) {
 	const retention = 20 * time.Minute
 	all := map[string]head{
 		"old": {Cluster: "a", Continuous: true, Retention: retention, Updated: minute(0)},
-		"new": {Cluster: "b", Continuous: true, Ancestors: []string{"a"}, Forked: minute(1)},
+		"new": {Cluster: "b", Continuous: true, Ancestors: []string{"a"}},
 	}
 	for silence, want := range map[time.Duration]bool{retention + pointInterval: false, retention + 2*time.Minute: true} {
-		if got := replacedClusters(all, "b", minute(0).Add(silence), retention); (len(got) > 0) != want {
-			t.Errorf("after a silence of %v, the replaced clusters are %v", silence, got)
+		if got := newOwner(all, "b", minute(0).Add(silence), retention).mayDelete(all["old"]); got != want {
+			t.Errorf("after a silence of %v, the chain may be deleted: %v", silence, got)
 		}
 	}
 }
@@ -68,10 +68,11 @@ func TestIdleAncestorGetsTimeToRenewItsChain(t *testing.T) {
 func TestChainsThatNeverExpireAreAbandoned(t *testing.T) {
 	const retention = 10 * time.Minute
 	chain := func(cluster string, updated int) head {
-		return head{Cluster: cluster, Continuous: true, Retention: retention, Updated: minute(updated), Newest: &Point{}}
+		return head{Cluster: cluster, Continuous: true, Retention: retention, Updated: minute(updated), Newest: &Point{Time: minute(updated)}}
 	}
 	own, single := chain("own", 50), chain("other", 0)
-	own.Ancestors, own.Forked, single.Continuous = []string{"replaced", "returned"}, minute(1), false
+	single.Continuous = false
+	own.Ancestors, own.Origins = []string{"replaced", "returned"}, []int64{minute(1).UnixMilli()}
 	all := map[string]head{
 		"own": own, "own, old": chain("own", 5), "single": single, "replaced": chain("replaced", 0),
 		"living": chain("living", 45), "living, old": chain("living", 5),
@@ -84,5 +85,26 @@ func TestChainsThatNeverExpireAreAbandoned(t *testing.T) {
 	}
 	if got := abandonedChains(all, "just restored", minute(50), retention); len(got) > 0 {
 		t.Errorf("a cluster without a restore point calls %q abandoned", got)
+	}
+}
+
+func TestEachAncestorHasItsOwnFork(t *testing.T) {
+	// Cluster b was restored from minute 10 of a, and recovered as c with minute 20. Then d was restored from minute 30.
+	at := func(n int) int64 { return minute(n).UnixMilli() }
+	own := head{
+		Cluster: "d", Ancestors: []string{"a", "b", "c"}, Origins: []int64{at(10), at(30)},
+		Former: []string{"b"}, Recovered: map[string]int64{"b": at(20)},
+	}
+	o := newOwner(map[string]head{"own": own}, "d", minute(50), time.Minute)
+	for _, test := range []struct {
+		cluster        string
+		restores, fork int
+	}{{"a", 0, 10}, {"b", 1, 20}, {"c", 1, 30}} {
+		for end, want := range map[int]bool{test.fork: true, test.fork + 1: false} {
+			h := head{Cluster: test.cluster, Lineage: make([]int64, test.restores), Newest: &Point{Time: minute(end)}}
+			if got := o.mayDelete(h); got != want {
+				t.Errorf("the chain of %s that ends in minute %d may be deleted: %v", test.cluster, end, got)
+			}
+		}
 	}
 }

@@ -13,10 +13,11 @@ import (
 // failure has interrupted that one's first upload.
 func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 	source := a.config.Source
-	heads, err := readHeads(ctx, a.store)
+	all, err := readHeads(ctx, a.store)
 	if err != nil {
 		return nil, err
 	}
+	heads := maps.Clone(all)
 	maps.DeleteFunc(heads, func(_ string, h head) bool { return h.Cluster != source.cluster() || !h.Continuous })
 	fresh := newChain(source, a.store, true)
 	fresh.head.Retention = a.config.Retention
@@ -24,8 +25,8 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 		if fresh.head.Ancestors, err = findAncestors(ctx, a.store, fresh.head); err != nil {
 			return nil, err
 		}
-		if len(fresh.head.Ancestors) > 0 {
-			fresh.head.Forked = fresh.head.Updated
+		if fresh.head.Recovered, err = source.findRecovered(ctx, all); err != nil {
+			return nil, err
 		}
 		return fresh, nil
 	}
@@ -42,7 +43,7 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 		return c, nil
 	}
 	earlier := withAncestors(heads, source.cluster())
-	fresh.head.Ancestors, fresh.head.Forked = earlier.Ancestors, earlier.Forked
+	fresh.head.Ancestors, fresh.head.Recovered = earlier.Ancestors, earlier.Recovered
 	return fresh, nil
 }
 

@@ -93,14 +93,17 @@ type head struct {
 	Lineage    []int64       `json:"lineage,omitempty"`   // as in Point
 	Origins    []int64       `json:"origins,omitempty"`   // the points that those restores took, in milliseconds
 	Former     []string      `json:"former,omitempty"`    // the IDs that the cluster had before recoveries
-	Ancestors  []string      `json:"ancestors,omitempty"` // the clusters whose chains expire with this one's; see findAncestors
-	Forked     time.Time     `json:"forked,omitzero"`     // when the cluster's first chain recorded them
+	Ancestors  []string      `json:"ancestors,omitempty"` // the clusters that this one comes from; see findAncestors
 	Damage     string        `json:"damage,omitempty"`    // what a check has found; the chain is being replaced
 	Continuous bool          `json:"continuous"`          // It expires.
 	Retention  time.Duration `json:"retention,omitempty"` // of the uploading node, in nanoseconds
 	Updated    time.Time     `json:"updated"`             // when the chain last grew
 	First      time.Time     `json:"first,omitzero"`      // of its first point
 	Newest     *Point        `json:"newest,omitempty"`    // nil before the first point, and once the chain has expired
+
+	// Recovered has, for each cluster in Former, the last end of a chain whose entries the recovery has kept, in
+	// milliseconds. It is for recoveries what Origins is for restores.
+	Recovered map[string]int64 `json:"recovered,omitempty"`
 }
 
 // A Point is a state of the cluster that can be restored.

@@ -80,7 +80,8 @@ func TestOnlyReplacedChainsExpire(t *testing.T) {
 		"damaged":       {},
 	}
 	for name, h := range heads {
-		if got := isExpired(h, heads, "a", minute(10)); got != slices.Contains([]string{"replaced", "abandoned"}, name) {
+		got := newOwner(heads, "a", minute(20), 10*time.Minute).mayDelete(h) && isExpired(h, heads, "a", minute(10))
+		if got != slices.Contains([]string{"replaced", "abandoned"}, name) {
 			t.Errorf("%s: expired is %v", name, got)
 		}
 	}

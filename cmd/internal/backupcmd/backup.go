@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -98,6 +100,7 @@ type listedChain struct {
 	Continuous bool     `json:"continuous"`
 	Expired    bool     `json:"expired,omitempty"`
 	Damaged    bool     `json:"damaged,omitempty"`
+	Abandoned  bool     `json:"abandoned,omitempty"`
 	From       string   `json:"from,omitempty"`
 	To         string   `json:"to,omitempty"`
 	Count      int      `json:"count"`
@@ -112,6 +115,7 @@ func newBackupList(g *cli.Globals) *cobra.Command {
 		Short: "Show the times that a backup can restore",
 		Long: `Show the chains at a location. A chain is a full backup, which a continuous
 backup extends by a restore point every ten seconds unless nothing has changed.
+An abandoned chain belongs to a cluster that has stopped, and never expires.
 
 ` + backups.LocationHelp,
 		Example: `  stela backup list s3://backups/stela
@@ -129,8 +133,13 @@ func listBackups(ctx context.Context, g *cli.Globals, location string, withPoint
 		return err
 	}
 	progress := backups.StartProgress(g.Err, "reading "+location)
+	var abandoned []string
 	chains, err := backup.List(ctx, store)
-	if progress.Stop(); err != nil {
+	if err == nil {
+		abandoned, err = backup.ListAbandoned(ctx, store, time.Now())
+	}
+	progress.Stop()
+	if err != nil {
 		return backups.Explain(err)
 	}
 	if len(chains) == 0 {
@@ -149,6 +158,12 @@ func listBackups(ctx context.Context, g *cli.Globals, location string, withPoint
 			}
 		} else if c.Expired {
 			l.Expired, kind = true, "expired"
+		}
+		if slices.Contains(abandoned, c.Name) {
+			l.Abandoned = true
+			if l.Count > 0 && !l.Damaged {
+				kind = "abandoned"
+			}
 		}
 		for i := 0; withPoints && i < l.Count; i++ {
 			l.Points = append(l.Points, backup.FormatTime(c.Points[i]))
