@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"path"
 	"strings"
 	"sync"
@@ -90,7 +91,7 @@ func (a *attempt) client() (minio.Core, error) {
 
 // RoundTrip implements http.RoundTripper.
 func (a *attempt) RoundTrip(request *http.Request) (*http.Response, error) {
-	request = request.WithContext(a.ctx)
+	request = a.toRegion(request.WithContext(a.ctx))
 	for range maxRedirects + 1 {
 		if request.ContentLength > 0 {
 			request.Body = io.NopCloser(&uploadReader{attempt: a, began: time.Now()})
@@ -108,6 +109,10 @@ func (a *attempt) RoundTrip(request *http.Request) (*http.Response, error) {
 			body := watchedBody{response.Body, a, response.StatusCode/100 == 2}
 			if response.Body = body; body.isSuccess {
 				NoteProgress(a.ctx, 0)
+			}
+			if err := checkOrigin(request, response); err != nil {
+				response.Body.Close()
+				return nil, err
 			}
 			return response, nil
 		}
@@ -129,11 +134,7 @@ func (a *attempt) redirect(request *http.Request, location, region string) (*htt
 	if request.Method != http.MethodGet && path.Base(target.Path) != path.Base(request.URL.Path) {
 		return nil, errors.New("the server redirects to something other than the object")
 	}
-	request = request.Clone(a.ctx)
-	request.URL, request.Host = target, target.Host
-	for _, name := range []string{"Authorization", "X-Amz-Security-Token", "X-Amz-Date"} {
-		request.Header.Del(name)
-	}
+	request = unsignedFor(target, request)
 	if query := target.Query(); query.Has("X-Amz-Signature") || query.Has("Signature") {
 		request.Header.Del("X-Amz-Content-Sha256")
 		return request, nil
@@ -141,7 +142,21 @@ func (a *attempt) redirect(request *http.Request, location, region string) (*htt
 	if !isSameService(a.bucket.endpoint.Hostname(), target.Hostname()) {
 		return nil, fmt.Errorf("the server redirects to another host, %.100q; if you trust it, name it as the endpoint", target.Host)
 	}
-	return signer.SignV4(*request, a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken, region), nil
+	return a.sign(request, region), nil
+}
+
+// unsignedFor returns a copy of a request for another URL, without its signature.
+func unsignedFor(target *url.URL, request *http.Request) *http.Request {
+	request = request.Clone(request.Context())
+	request.URL, request.Host = target, target.Host
+	for _, name := range []string{"Authorization", "X-Amz-Security-Token", "X-Amz-Date"} {
+		request.Header.Del(name)
+	}
+	return request
+}
+
+func (a *attempt) sign(request *http.Request, region string) *http.Request {
+	return signer.SignV4(*request, a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken, region)
 }
 
 // isSameService reports whether a host may get the endpoint's credentials. Otherwise a server could have

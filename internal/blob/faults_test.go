@@ -3,6 +3,7 @@ package blob_test
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
@@ -135,5 +136,29 @@ func TestUnreachableEndpoint(t *testing.T) {
 				t.Error(err)
 			}
 		})
+	}
+}
+
+func TestOnlyTheStoreCanSayThatAnObjectIsGone(t *testing.T) {
+	respond := func(status int, body string) testbucket.Fault {
+		return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			w.WriteHeader(status)
+			io.WriteString(w, body)
+		}
+	}
+	fake, store := newFake(t)
+	for _, body := range []string{"", "404 page not found", "<html><body>Not Found</body></html>", `{"error":"no route"}`} {
+		for name, method := range methods {
+			fake.Inject(method, always, respond(http.StatusNotFound, body))
+			err := operations(store)[name](t.Context())
+			if err == nil || errors.Is(err, blob.ErrNotFound) || !strings.Contains(err.Error(), "proxy") {
+				t.Errorf("%s with the body %q: got %v", name, body, err)
+			}
+			fake.Heal()
+		}
+	}
+	fake.Inject(http.MethodDelete, always, respond(http.StatusOK, "<html><body>Sign in</body></html>"))
+	if err := store.Delete(t.Context(), "key"); err == nil {
+		t.Error("a login page has passed for a deletion")
 	}
 }

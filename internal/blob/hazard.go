@@ -25,13 +25,20 @@ type Findings struct {
 	Unchecked string
 }
 
-// Inspect checks a bucket's versioning and lifecycle rules. It fails only if the bucket is out of reach.
+// Inspect checks a bucket's versioning, lifecycle rules and Object Lock. It fails only if the bucket is out of reach.
 func Inspect(ctx context.Context, s Store) (Findings, error) {
 	b, ok := s.(*bucket)
 	if !ok {
 		return Findings{}, nil
 	}
-	rules, rulesErr := b.readRules(ctx)
+	lifecycle, rulesErr := b.readSetting(ctx, func(client minio.Core) error {
+		_, err := client.GetBucketLifecycle(ctx, b.name)
+		return err
+	})
+	lock, lockErr := b.readSetting(ctx, func(client minio.Core) error {
+		_, _, _, _, err := client.GetObjectLockConfig(ctx, b.name)
+		return err
+	})
 	var versioning minio.BucketVersioningConfiguration
 	versioningErr := b.retry(ctx, "", nil, func(client minio.Core) (err error) {
 		versioning, err = client.GetBucketVersioning(ctx, b.name)
@@ -42,12 +49,21 @@ func Inspect(ctx context.Context, s Store) (Findings, error) {
 	}
 	// A suspension keeps the versions from before it, and still leaves delete markers.
 	hasVersions := versioning.Enabled() || versioning.Suspended()
-	found := b.judge(rules, hasVersions && rulesErr == nil)
+	found := b.judge(lifecycle.all("Rule"), hasVersions && rulesErr == nil)
+	hasLock := lock.text("ObjectLockEnabled") == "Enabled"
 	switch {
+	case hasLock && len(lock.all("Rule")) > 0 && !found.LosesObjects: // No lifecycle rule expires a locked version.
+		found.Hazard = fmt.Sprintf("bucket %s has Object Lock with a default retention, which keeps erased and deleted "+
+			"records; remove the default retention, or use another bucket", b.name)
 	case rulesErr != nil:
 		found.Unchecked = fmt.Sprintf("the lifecycle rules of bucket %s are unchecked, because %s", b.name, whyUnread(rulesErr, "s3:GetLifecycleConfiguration"))
 	case versioningErr != nil, !hasVersions && versioning.Status != "" && versioning.Status != "Disabled":
 		found.Unchecked = fmt.Sprintf("the versioning of bucket %s is unchecked, because %s", b.name, whyUnread(versioningErr, "s3:GetBucketVersioning"))
+	case hasLock: // Object Lock cannot be turned off, and without a default it locks only what an operator selects.
+		found.Unchecked = fmt.Sprintf("bucket %s has Object Lock, and the locks on its objects are unchecked", b.name)
+	case lockErr != nil && hasVersions: // Object Lock needs versioning.
+		found.Unchecked = cmp.Or(found.Unchecked, fmt.Sprintf("the Object Lock of bucket %s is unchecked, because %s",
+			b.name, whyUnread(lockErr, "s3:GetBucketObjectLockConfiguration")))
 	}
 	return found, nil
 }
@@ -79,19 +95,19 @@ func whyUnread(err error, permission string) string {
 	return "Stela cannot interpret the store's response"
 }
 
-// readRules parses the response itself, because the library keeps only a rule's last transition, and
-// silently drops the elements that it does not know.
-func (b *bucket) readRules(ctx context.Context) ([]element, error) {
+// readSetting parses the response to a request itself, because the library keeps only a lifecycle rule's last
+// transition, and silently drops the elements that it does not know. An unset setting is an empty document.
+func (b *bucket) readSetting(ctx context.Context, request func(minio.Core) error) (element, error) {
 	var body bytes.Buffer
 	var document element
 	err := b.retry(context.WithValue(ctx, responseCopyKey{}, &body), "", nil, func(client minio.Core) error {
 		body.Reset()
-		if _, err := client.GetBucketLifecycle(ctx, b.name); err != nil {
+		if err := request(client); err != nil {
 			return unlessUnset(err)
 		}
 		return xml.Unmarshal(body.Bytes(), &document)
 	})
-	return document.all("Rule"), err
+	return document, err
 }
 
 // judge adds up what the rules do to the objects below the bucket's prefix.

@@ -10,6 +10,63 @@ import (
 	"github.com/stela-db/stela/tests/testbucket"
 )
 
+func document(root, content string) testbucket.Fault {
+	return func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		fmt.Fprintf(w, "<%s>%s</%[1]s>", root, content)
+	}
+}
+
+// serveSettings responds to the requests for a bucket's settings, by their query parameters. The others are unset.
+func serveSettings(fake *testbucket.Fake, settings map[string]testbucket.Fault) {
+	fake.Heal()
+	fake.Inject(http.MethodGet, always, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		respond := testbucket.Fail(http.StatusNotFound, "NoSuchConfiguration")
+		for name, setting := range settings {
+			if r.URL.Query().Has(name) {
+				respond = setting
+			}
+		}
+		respond(w, r, next)
+	})
+}
+
+func TestObjectLock(t *testing.T) {
+	const expiresVersions = "<Rule><Status>Enabled</Status>" +
+		"<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>" +
+		"<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration></Rule>"
+	lock := func(period string) testbucket.Fault {
+		if period != "" {
+			period = "<Rule><DefaultRetention><Mode>COMPLIANCE</Mode>" + period + "</DefaultRetention></Rule>"
+		}
+		return document("ObjectLockConfiguration", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>"+period)
+	}
+	denied := testbucket.Fail(http.StatusForbidden, "AccessDenied")
+	fake, store := newFake(t)
+	for name, test := range map[string]struct {
+		lock                          testbucket.Fault
+		versioning, hazard, unchecked string
+	}{
+		"days":                        {lock("<Days>30</Days>"), "Enabled", "Object Lock", ""},
+		"years":                       {lock("<Years>7</Years>"), "Enabled", "Object Lock", ""},
+		"no default retention":        {lock(""), "Enabled", "", "Object Lock"},
+		"off":                         {document("ObjectLockConfiguration", ""), "Enabled", "", ""},
+		"denied":                      {denied, "Enabled", "", "s3:GetBucketObjectLockConfiguration"},
+		"denied, but no versioning":   {denied, "", "", ""},
+		"a store that lists the keys": {testbucket.None, "", "", ""},
+	} {
+		serveSettings(fake, map[string]testbucket.Fault{
+			"lifecycle":   document("LifecycleConfiguration", expiresVersions),
+			"versioning":  document("VersioningConfiguration", "<Status>"+test.versioning+"</Status>"),
+			"object-lock": test.lock,
+		})
+		has := func(got, want string) bool { return strings.Contains(got, want) && (got == "") == (want == "") }
+		found, err := blob.Inspect(t.Context(), store)
+		if err != nil || found.LosesObjects || !has(found.Hazard, test.hazard) || !has(found.Unchecked, test.unchecked) {
+			t.Errorf("%s: got %+v, %v", name, found, err)
+		}
+	}
+}
+
 func TestHazard(t *testing.T) {
 	const (
 		on         = "<Status>Enabled</Status>"
@@ -67,24 +124,18 @@ func TestHazard(t *testing.T) {
 		{google("<SetStorageClass>ARCHIVE</SetStorageClass>", "<Age>30</Age>"), "", ""},
 		{google("<Freeze/>", "<Age>30</Age>"), "", "unchecked"},
 	} {
-		fake.Inject(http.MethodGet, 2, func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-			if r.URL.Query().Has("lifecycle") {
-				fmt.Fprintf(w, "<LifecycleConfiguration><Rule>%s</Rule></LifecycleConfiguration>", test.rule)
-			} else {
-				fmt.Fprintf(w, "<VersioningConfiguration>%s</VersioningConfiguration>", test.versioning)
-			}
+		serveSettings(fake, map[string]testbucket.Fault{
+			"lifecycle":  document("LifecycleConfiguration", "<Rule>"+test.rule+"</Rule>"),
+			"versioning": document("VersioningConfiguration", test.versioning),
 		})
 		found, err := blob.Inspect(t.Context(), store)
 		if got := found.Hazard + found.Unchecked; err != nil || !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%+v: got %q, %v", test, got, err)
 		}
 	}
-	fake.Inject(http.MethodGet, 2, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-		if r.URL.Query().Has("lifecycle") {
-			testbucket.Fail(http.StatusForbidden, "AccessDenied")(w, r, next)
-		} else {
-			fmt.Fprintf(w, "<VersioningConfiguration>%s</VersioningConfiguration>", on)
-		}
+	serveSettings(fake, map[string]testbucket.Fault{
+		"lifecycle":  testbucket.Fail(http.StatusForbidden, "AccessDenied"),
+		"versioning": document("VersioningConfiguration", on),
 	})
 	if got, err := blob.Inspect(t.Context(), store); got.Hazard != "" || !strings.Contains(got.Unchecked, "s3:GetLifecycleConfiguration") || err != nil {
 		t.Errorf("without the permission: got %+v, %v", got, err)

@@ -125,6 +125,13 @@ func TestHostAndRegionOfRequests(t *testing.T) {
 		{"endpoint=https://s3.eu-west-1.amazonaws.com", "", "eu-west-1.amazonaws.com/key id eu-west-1"},
 		{"endpoint=https://s3-fips.us-west-2.amazonaws.com", "region = eu-west-1", "s3-fips.us-west-2.amazonaws.com/key id us-west-2"},
 		{"", "region = eu-west-2", "eu-west-2.amazonaws.com/key id eu-west-2"},
+		{"region=eu-west-9", "", "//backups.s3.dualstack.eu-west-9.amazonaws.com/key id eu-west-9"},
+		{"region=eu-west-9&addressing=path", "use_dualstack_endpoint = false", "//s3.eu-west-9.amazonaws.com/backups/key"},
+		{"endpoint=https://s3.eu-west-9.amazonaws.com", "", ".eu-west-9.amazonaws.com/key id eu-west-9"},
+		{"region=cn-south-9", "", ".cn-south-9.amazonaws.com.cn/key id cn-south-9"},
+		{"region=eusc-de-east-1", "", ".eusc-de-east-1.amazonaws.eu/key id eusc-de-east-1"},
+		{"region=us-isof-south-1", "", "//backups.s3.us-isof-south-1.csp.hci.ic.gov/key"},
+		{"region=auto", "", ".us-east-1.amazonaws.com/key"}, // That host names the bucket's true region.
 		{"endpoint=http://localhost&addressing=virtual", "", "//backups.localhost/key"},
 		{"", "endpoint_url = http://localhost\ns3 =\n  addressing_style = virtual\nregion = r", "//backups.localhost/key id r"},
 		{"", "services = own\n[services own]\ns3 =\n  endpoint_url = http://localhost:1", "//localhost:1/backups/key"},
