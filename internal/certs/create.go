@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -34,7 +35,6 @@ const DefaultValidity = 825 * 24 * time.Hour
 
 // Set is what Create makes.
 type Set struct {
-	CA       string             // the directory of an existing CA, whose certificate is copied; default: the CA is beside the certificates
 	Cluster  string             // a name like a host's; default that of the certificates there, or "stela"
 	Nodes    map[int32][]string // node to the hosts, names and IP addresses, at which clients and other nodes reach it
 	Clients  []string           // names; the certificate of a single one is client.pem unless that is another's, and else client-NAME.pem
@@ -58,34 +58,45 @@ var (
 // Create writes certificates into a directory, and a CA first if there is none. What was there for the same nodes and clients is
 // replaced; nodes take it up by themselves.
 func Create(folder string, set Set) ([]Created, error) {
+	if err := set.prepare(folder); err != nil {
+		return nil, err
+	}
+	ca, created, err := openCA(folder, set.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	all, err := ca.issueSet(folder, set)
+	if created != nil {
+		all = slices.Insert(all, 0, *created)
+	}
+	return all, err
+}
+
+// prepare checks the set, fills in its defaults, and creates its directory.
+func (set *Set) prepare(folder string) error {
 	if set.Cluster == "" {
 		set.Cluster = clusterOf(folder)
 	}
 	if !clusterName.MatchString(set.Cluster) {
-		return nil, fmt.Errorf("cluster name %q: use lower-case letters, digits, dots and dashes, at most 63", set.Cluster)
+		return fmt.Errorf("cluster name %q: use lower-case letters, digits, dots and dashes, at most 63", set.Cluster)
 	}
 	for _, name := range set.Clients {
 		if !clientName.MatchString(name) {
-			return nil, fmt.Errorf("client name %q: use letters, digits and . _ @ -, at most 64", name)
+			return fmt.Errorf("client name %q: use letters, digits and . _ @ -, at most 64", name)
 		}
 	}
 	if set.Validity == 0 {
 		set.Validity = DefaultValidity
 	}
-	if err := os.MkdirAll(folder, private.DirMode); err != nil {
-		return nil, err
-	}
-	ca, created, err := set.authority(folder)
-	if err != nil {
-		return nil, err
-	}
+	return os.MkdirAll(folder, private.DirMode)
+}
+
+// issueSet writes the certificates of a prepared set.
+func (a *authority) issueSet(folder string, set Set) ([]Created, error) {
 	var all []Created
-	if created != nil {
-		all = append(all, *created)
-	}
 	for _, node := range slices.Sorted(maps.Keys(set.Nodes)) {
 		identity := NodeIdentity{set.Cluster, node}
-		c, err := ca.issue(issued{
+		c, err := a.issue(issued{
 			file: filepath.Join(folder, nodeFile(node)), name: identity.String(), hosts: set.Nodes[node], uri: identity.uri(),
 			usage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 		}, set.Validity)
@@ -95,7 +106,7 @@ func Create(folder string, set Set) ([]Created, error) {
 		all = append(all, c)
 	}
 	for _, name := range set.Clients {
-		c, err := ca.issue(issued{
+		c, err := a.issue(issued{
 			file: fileOfClient(folder, name, len(set.Clients) == 1), name: name, usage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		}, set.Validity)
 		if err != nil {
@@ -104,7 +115,7 @@ func Create(folder string, set Set) ([]Created, error) {
 		all = append(all, c)
 	}
 	if len(set.Service) > 0 {
-		c, err := ca.issue(issued{
+		c, err := a.issue(issued{
 			file: filepath.Join(folder, serviceFile), name: "service", hosts: set.Service, // which is nobody's login
 			usage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		}, set.Validity)
@@ -120,27 +131,45 @@ func Create(folder string, set Set) ([]Created, error) {
 type authority struct {
 	certificate *x509.Certificate
 	key         any
+	// listed has the certificates in the CA's file, in DER. They may include its issuers, and unrelated CAs.
+	listed [][]byte
+}
+
+// intermediates returns, in PEM format, the certificates that lead from an issued one to its root. A peer that trusts
+// only the root needs them. They are the CA itself unless it is a root, and those of its issuers that its file has.
+func (a *authority) intermediates() (chain []byte) {
+	var unused []*x509.Certificate
+	for _, der := range a.listed {
+		if c, err := x509.ParseCertificate(der); err == nil && !c.Equal(a.certificate) {
+			unused = append(unused, c)
+		}
+	}
+	for current := a.certificate; !isIssuedBy(current, current); {
+		chain = append(chain, encodeCertificate(current.Raw)...)
+		i := slices.IndexFunc(unused, func(issuer *x509.Certificate) bool { return isIssuedBy(current, issuer) })
+		if i < 0 {
+			break
+		}
+		current = unused[i]
+		unused = slices.Delete(unused, i, i+1)
+	}
+	return chain
+}
+
+func isIssuedBy(c, issuer *x509.Certificate) bool {
+	return bytes.Equal(c.RawIssuer, issuer.RawSubject) && c.CheckSignatureFrom(issuer) == nil
 }
 
 func caName(cluster string) string { return cluster + " CA" }
 
-// authority returns the CA that signs the set's certificates in a directory.
-func (s *Set) authority(folder string) (*authority, *Created, error) {
-	if s.CA == "" {
-		return openCA(folder, s.Cluster)
-	}
-	trusted, err := os.ReadFile(filepath.Join(s.CA, caFile))
+// readCA reads the CA in a directory.
+func readCA(folder string) (*authority, error) {
+	certificate, key := filepath.Join(folder, caFile), filepath.Join(folder, caKeyFile)
+	pair, err := loadPair(certificate, key)
 	if err != nil {
-		return nil, nil, err
+		return nil, fmt.Errorf("%s and %s: %w", certificate, key, err)
 	}
-	ca, _, err := openCA(s.CA, s.Cluster)
-	if err != nil {
-		return nil, nil, err
-	}
-	if !ca.certificate.IsCA {
-		return nil, nil, fmt.Errorf("the certificate in %s cannot sign others: use that of a CA, such as ca.pem from 'stela cert'", s.CA)
-	}
-	return ca, nil, writeFile(filepath.Join(folder, caFile), trusted, 0o644)
+	return &authority{certificate: pair.Leaf, key: pair.PrivateKey, listed: pair.Certificate}, nil
 }
 
 // openCA reads the directory's CA, or makes one, which it then returns as created.
@@ -148,11 +177,8 @@ func openCA(folder, cluster string) (*authority, *Created, error) {
 	certificate, key := filepath.Join(folder, caFile), filepath.Join(folder, caKeyFile)
 	switch hasCertificate, hasKey := exists(certificate), exists(key); {
 	case hasCertificate && hasKey:
-		pair, err := loadPair(certificate, key)
-		if err != nil {
-			return nil, nil, fmt.Errorf("%s and %s: %w", certificate, key, err)
-		}
-		return &authority{pair.Leaf, pair.PrivateKey}, nil, nil
+		ca, err := readCA(folder)
+		return ca, nil, err
 	case hasCertificate:
 		return nil, nil, fmt.Errorf("%s has no key beside it: certificates are made where %s is", certificate, caKeyFile)
 	case hasKey:
@@ -166,7 +192,7 @@ func openCA(folder, cluster string) (*authority, *Created, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	ca := &authority{template, private}
+	ca := &authority{certificate: template, key: private}
 	signed, err := ca.sign(template, private, caValidity)
 	if err != nil {
 		return nil, nil, err
@@ -193,7 +219,7 @@ type issued struct {
 	usage []x509.ExtKeyUsage
 }
 
-// issue writes a certificate and its key into one file.
+// issue writes a certificate, its intermediates and its key into one file.
 func (a *authority) issue(to issued, validity time.Duration) (Created, error) {
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: to.name}, KeyUsage: x509.KeyUsageDigitalSignature,
@@ -221,7 +247,7 @@ func (a *authority) issue(to issued, validity time.Duration) (Created, error) {
 	if err != nil {
 		return Created{}, err
 	}
-	if err := writeFile(to.file, append(encodeCertificate(signed), encoded...), 0o600); err != nil {
+	if err := writeFile(to.file, slices.Concat(encodeCertificate(signed), a.intermediates(), encoded), 0o600); err != nil {
 		return Created{}, err
 	}
 	return Created{File: to.file, For: to.name, Hosts: to.hosts, Expires: template.NotAfter}, nil

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,8 +25,8 @@ import (
 	"github.com/stela-db/stela/server"
 )
 
-// podRenewInterval is how often a pod issues its certificates again, and so takes up a renewed CA.
-const podRenewInterval = 24 * time.Hour
+// podTrustFile is in the pod's volume; see certs.Issuer.
+const podTrustFile = "trusted-cas.json"
 
 func (c *serve) isPod() bool { return c.podDomain != "" || c.podCA != "" || c.podRack != "" }
 
@@ -133,9 +134,14 @@ func isRemoval(err error) bool {
 func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config) error {
 	hangups, stopCatching := catchHangups()
 	defer stopCatching()
-	if err := cmp.Or(checkExposure(config), checkTokenScope(config), c.issuePodCertificates(config)); err != nil {
+	if err := cmp.Or(checkExposure(config), checkTokenScope(config)); err != nil {
 		return err
 	}
+	stopIssuing, err := c.issuePodCertificates(ctx, p, config)
+	if err != nil {
+		return err
+	}
+	defer stopIssuing()
 	node, err := newPodNode(ctx, config)
 	if err != nil {
 		return ExplainServe(err)
@@ -144,15 +150,6 @@ func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config
 		return nil
 	}
 	go reloadOn(hangups, node, config.Logger) // ends with stopCatching
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() { // ends with ctx
-		for sleep.For(ctx, podRenewInterval) == nil {
-			if err := c.issuePodCertificates(config); err != nil {
-				config.Logger.Warn("cannot renew the pod's certificates", "error", err)
-			}
-		}
-	}()
 	config.Logger.Info("node is up", "node", config.Node, "data", config.Data, "kafka", node.Addresses().Kafka, "version", config.Version)
 	return p.Run(ctx, node, config.Node)
 }
@@ -182,13 +179,35 @@ func newPodNode(ctx context.Context, config server.Config) (*server.Server, erro
 	}
 }
 
-// issuePodCertificates writes the certificates of the node, and of the administrator for 'kubectl exec'.
-func (c *serve) issuePodCertificates(config server.Config) error {
+// issuePodCertificates writes the certificates of the node, and of the administrator for 'kubectl exec'. It keeps
+// them current until stop is called, also while the node waits for its peers or terminates.
+func (c *serve) issuePodCertificates(ctx context.Context, p *pod.Pod, config server.Config) (stop func(), _ error) {
 	if c.podCA == "" {
-		return nil
+		return func() {}, nil
 	}
-	_, err := certs.Create(config.Certs, certs.Set{
-		CA: c.podCA, Nodes: map[int32][]string{config.Node: union(hostsOf(config), config.AllowedHosts)}, Clients: []string{securitycmd.Administrator},
+	issuer := &certs.Issuer{
+		CA: c.podCA, Folder: config.Certs, TrustFile: filepath.Join(p.Volume, podTrustFile), Logger: config.Logger,
+		Set: certs.Set{
+			Nodes:   map[int32][]string{config.Node: union(hostsOf(config), config.AllowedHosts)},
+			Clients: []string{securitycmd.Administrator},
+		},
+	}
+	if err := issuer.Refresh(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var running sync.WaitGroup
+	running.Go(func() { // ends at stop
+		for failing := false; sleep.For(ctx, certs.RefreshInterval) == nil; {
+			err := issuer.Refresh()
+			if err != nil && !failing {
+				config.Logger.Warn("cannot renew the pod's certificates", "error", err)
+			}
+			failing = err != nil
+		}
 	})
-	return err
+	return func() {
+		cancel()
+		running.Wait()
+	}, nil
 }

@@ -17,7 +17,7 @@ replicas: 3
 # An upgrade drops the backup, its retention, the tier or a broker config only if it is listed here.
 unset: []
 
-# Each pod's volume. Kubernetes does not let an upgrade change these.
+# Each pod's volume. An upgrade alone cannot change these; docs/kubernetes.md says how to grow the volumes.
 storage:
   size: 20Gi
   className: ""
