@@ -165,7 +165,8 @@ func restoreBackup(ctx context.Context, g *cli.Globals, request backups.Request,
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	if len(r.OldChains) > 0 {
 		t.Add("in a drill", "keep the old backup, and give this node another --backup location or none")
-		t.Add("otherwise", "the old backup expires if the new cluster backs up to its location; if not, it keeps erased data, so delete it once you no longer need its restore points")
+		t.Add("otherwise", "the old chains keep erased data, and expire only if they end at this point and the new cluster "+
+			"backs up to their location; delete the others once you no longer need their restore points")
 	}
 	for _, chain := range r.OldChains {
 		t.Add("to delete it", "stela backup forget "+shell.Argument(backups.WithChain(request.Location, chain))+" --delete")
