@@ -157,6 +157,39 @@ func TestErasureInACopyLeavesTheLettersOfAnotherTopic(t *testing.T) {
 	s.wantOnly("dlq.mailer", "harmless")
 }
 
+func TestErasureReachesTheLettersAboutARestoredTopic(t *testing.T) {
+	// At the held level, the cluster does not record the deletion.
+	for name, level := range map[string]uint32{"newest level": 0, "level 10": 10} {
+		t.Run(name, func(t *testing.T) {
+			s := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) { c.HoldFeatureLevel = level }))
+			location := t.TempDir()
+			s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
+			s.expect(0, "ada:secret\nbob:kept\n", "produce -k : people")
+			s.expect(0, "", "queue create mailer -t people")
+			s.expect(0, "", "queue receive mailer -n 1 --reject --error secret")
+			s.expect(0, "", "queue receive mailer -n 1 --reject --error harmless")
+			s.await("topic export dlq.mailer", "harmless")
+			s.expect(0, "", "backup create "+location)
+
+			// Under its old name, the topic takes its letters over.
+			s.expect(0, "", "topic delete people")
+			s.expect(0, "", "topic restore people --as people --from "+location)
+			s.expect(0, "cy:own\n", "produce -k : people")
+			s.expect(0, "", "stream erase people cy --before end")
+			s.expect(0, "", "topic export dlq.mailer", "secret", "harmless")
+
+			s.expect(0, "", "topic delete people")
+			s.expect(0, "", "topic restore people --from "+location)
+			s.expect(0, "", "stream erase people-restored ada --before end")
+			s.wantOnly("dlq.mailer", "(erased)")
+
+			s.expect(0, "", "topic restore people --as people --from "+location)
+			s.expect(0, "", "queue redrive mailer")
+			s.expect(0, "", "queue receive mailer -n 2", "kept")
+		})
+	}
+}
+
 func TestRestoreNamesTheChainsThatKeepErasedData(t *testing.T) {
 	location := t.TempDir()
 	s := shellAt(t, testcluster.Embedded(t, 1, func(config *server.Config) { config.Backup.Location = location }))

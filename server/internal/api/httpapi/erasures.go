@@ -82,9 +82,10 @@ func (h *erasureHandler) respondStatus(r *httpserver.Request, code int, status *
 			response.RemainsIn = append(response.RemainsIn, name)
 		}
 	}
+	deleted := view.DeletedStores()
 	for g := range view.Groups() {
 		switch {
-		case topic == nil || !g.KeepsCopiesOf(topic):
+		case topic == nil || !g.KeepsCopiesOf(topic) && !deleted.KeepsCopies(g):
 		case h.guard.allows(r, access.Describe, access.Resource{Type: access.Group, Name: g.Name}):
 			response.Copies = append(response.Copies, keptCopies{g.Name, g.Options.DeadLetterTopic})
 		default:

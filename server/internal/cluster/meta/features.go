@@ -28,6 +28,8 @@ const (
 	KeptErasures Feature = 10
 	// DeletedPendingOffsets lets the deletion of an offset remove it from the open transactions too.
 	DeletedPendingOffsets Feature = 10
+	// RememberedStores lets the deletion of an event store leave a row, by which erasures find its dead letters.
+	RememberedStores Feature = 11
 )
 
 // FloorLevel is the lowest feature level at which this release works. Below it, a node only replays what is stored and

@@ -37,6 +37,7 @@ const (
 	rowRegistry = 'n' // the registry of nodes; absent while it is empty
 	rowRestores = 'r' // see appendRestores; absent if there was none
 	rowLineage  = 'h' // see appendLineage; absent in the original history
+	rowDeleted  = 'd' // + see deletedKey; a deletedTopic
 	rowTier     = 'l' // the ID of the tier's location; absent without one
 )
 
@@ -180,6 +181,7 @@ func (v *View) replayDelete(d *decoder, changed func(key, value []byte)) error {
 	}
 	v.removeTopic(t)
 	changed(topicKey(t.ID), nil)
+	v.rememberDeleted(t, changed)
 	return nil
 }
 

@@ -26,6 +26,11 @@ func (v *View) Rows(visit func(key, value []byte) error) error {
 	if err := visit([]byte{rowCounters}, v.appendCounters(nil)); err != nil {
 		return err
 	}
+	for key, t := range v.deleted.all() {
+		if err := visit(append([]byte{rowDeleted}, key...), t.append(nil)); err != nil {
+			return err
+		}
+	}
 	if v.level > 0 {
 		if err := visit([]byte{rowLevel}, v.appendLevel(nil)); err != nil {
 			return err
@@ -106,6 +111,8 @@ func (m *StateMachine) Load(key, value []byte) error {
 		if g := d.group(string(k.Bytes(len(key) - 1))); d.Err() == nil {
 			next.setGroup(g)
 		}
+	case rowDeleted:
+		next.deleted = next.deleted.put(string(k.Bytes(len(key)-1)), d.deletedTopic())
 	case rowLevel:
 		if err := next.setLevel(d); err != nil {
 			return err

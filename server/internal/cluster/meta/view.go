@@ -25,6 +25,7 @@ type View struct {
 	ranges         sortedMap[uint32, partitionRange] // by the first partition number
 	// demanding has the names of the topics that enforce a min.insync.replicas above 1, by their demandKey.
 	demanding sortedMap[string, string]
+	deleted   sortedMap[string, *deletedTopic] // by deletedKey
 
 	access   *access.Rules
 	brokers  []*Broker                   // sorted by number

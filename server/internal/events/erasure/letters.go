@@ -39,7 +39,28 @@ type Partition interface {
 // foundLetters are the letters that one erasure waits for.
 type foundLetters struct {
 	redacted record.Index // of the erasure; another value needs another search
+	own      *letterSet
+	// orphans are the letters about deleted event stores, which all erasures of one search share. The set is empty for
+	// the erasure of a letter, which would otherwise wait for itself.
+	orphans *letterSet
+}
+
+func (f *foundLetters) isCurrent(e *layout.Erasure) bool {
+	return f != nil && f.redacted == e.Redacted && !f.own.outdated && !f.orphans.outdated
+}
+
+// A letterSet has the letters whose erasures are not known to be done.
+type letterSet struct {
 	left     map[record.Partition][]layout.ErasedRecord
+	outdated bool // One of their topics was deleted, so they need another search.
+}
+
+func newLetterSet() *letterSet {
+	return &letterSet{left: map[record.Partition][]layout.ErasedRecord{}}
+}
+
+func (s *letterSet) add(letter layout.ErasedRecord) {
+	s.left[letter.Partition] = append(s.left[letter.Partition], letter)
 }
 
 // letterTopics remembers which topics the letters in a partition are about, so that later searches read
@@ -55,7 +76,7 @@ func (l *leader) eraseLetters(ctx context.Context, erasures []layout.Erasure) (d
 	known, unsearched := l.letters, map[record.Partition][]*layout.Erasure{}
 	l.letters = map[string]*foundLetters{}
 	for i := range erasures {
-		if e := &erasures[i]; known[e.Name()] != nil && known[e.Name()].redacted == e.Redacted {
+		if e := &erasures[i]; known[e.Name()].isCurrent(e) {
 			l.letters[e.Name()] = known[e.Name()]
 		} else {
 			unsearched[e.Partition] = append(unsearched[e.Partition], e)
@@ -64,13 +85,20 @@ func (l *leader) eraseLetters(ctx context.Context, erasures []layout.Erasure) (d
 	if len(unsearched) > 0 {
 		failure = l.findLetters(ctx, unsearched)
 	}
+	awaited := map[*letterSet]bool{}
 	for _, e := range erasures {
 		found := l.letters[e.Name()]
 		if found == nil {
 			continue
 		}
-		detail, err := l.awaitLetters(ctx, found)
-		if waitsFor, failure = cmp.Or(waitsFor, detail), cmp.Or(failure, err); len(found.left) == 0 {
+		for _, set := range []*letterSet{found.own, found.orphans} {
+			if !awaited[set] {
+				awaited[set] = true
+				detail, err := l.awaitLetters(ctx, set)
+				waitsFor, failure = cmp.Or(waitsFor, detail), cmp.Or(failure, err)
+			}
+		}
+		if len(found.own.left)+len(found.orphans.left) == 0 {
 			done = append(done, e)
 		}
 	}
@@ -78,13 +106,13 @@ func (l *leader) eraseLetters(ctx context.Context, erasures []layout.Erasure) (d
 }
 
 // awaitLetters starts the erasures of letters, and drops those that are done.
-func (l *leader) awaitLetters(ctx context.Context, found *foundLetters) (waitsFor string, _ error) {
+func (l *leader) awaitLetters(ctx context.Context, found *letterSet) (waitsFor string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
 	defer cancel()
 	for id, letters := range found.left {
 		topic, _ := l.View().Partition(id)
 		if topic == nil { // The next search takes the deletion into account.
-			found.redacted = 0
+			found.outdated = true
 			return "", nil
 		}
 		p, err := l.Partition(id)
@@ -129,12 +157,24 @@ func (l *leader) findLetters(ctx context.Context, byPartition map[record.Partiti
 	}
 	var searches []*letterSearch
 	found := map[*layout.Erasure]*foundLetters{}
+	var orphans *orphanSearch
 	for id, erasures := range byPartition {
 		for _, e := range erasures {
-			found[e] = &foundLetters{e.Redacted, map[record.Partition][]layout.ErasedRecord{}}
+			found[e] = &foundLetters{redacted: e.Redacted, own: newLetterSet(), orphans: newLetterSet()}
 		}
-		if topic, number := view.Partition(id); topic != nil {
-			searches = append(searches, &letterSearch{leader: l, topic: topic.Name, number: number, erasures: erasures, found: found})
+		topic, number := view.Partition(id)
+		if topic == nil {
+			continue
+		}
+		searches = append(searches, &letterSearch{leader: l, topic: topic.Name, number: number, erasures: erasures, found: found})
+		if !topic.Options.EventStore {
+			continue
+		}
+		if orphans == nil {
+			orphans = &orphanSearch{deleted: view.DeletedStores(), found: newLetterSet()}
+		}
+		for _, e := range erasures {
+			found[e].orphans = orphans.found
 		}
 	}
 	for topic := range view.Topics() {
@@ -142,7 +182,7 @@ func (l *leader) findLetters(ctx context.Context, byPartition map[record.Partiti
 			continue
 		}
 		for _, info := range topic.Partitions {
-			if err := l.searchPartition(ctx, view, info.Partition, searches); err != nil {
+			if err := l.searchPartition(ctx, view, info.Partition, searches, orphans); err != nil {
 				return fmt.Errorf("search the dead letters: %w", err)
 			}
 		}
@@ -153,7 +193,10 @@ func (l *leader) findLetters(ctx context.Context, byPartition map[record.Partiti
 	return nil
 }
 
-func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record.Partition, searches []*letterSearch) error {
+// searchPartition runs the searches in one partition of a dead-letter topic. orphans may be nil.
+func (l *leader) searchPartition(
+	ctx context.Context, view *meta.View, id record.Partition, searches []*letterSearch, orphans *orphanSearch,
+) error {
 	p, err := l.Partition(id)
 	if err != nil {
 		return err
@@ -170,6 +213,11 @@ func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record
 	if err := known.extend(ctx, p, start, end); err != nil {
 		return err
 	}
+	if orphans != nil {
+		if err := orphans.scan(ctx, p, id, start, known); err != nil {
+			return err
+		}
+	}
 	for _, s := range searches {
 		offsets := known.ranges[s.topic]
 		if err := s.scan(ctx, p, id, max(start, offsets.from), offsets.to); err != nil {
@@ -179,7 +227,7 @@ func (l *leader) searchPartition(ctx context.Context, view *meta.View, id record
 			// Letters that retention has removed cannot be searched, but their bytes may remain. Erasing the
 			// last of them purges all. The erasures of letters leave that out, or they would wait for each other.
 			if topic, _ := view.Partition(e.Partition); start > 0 && topic.Options.EventStore {
-				s.add(e, layout.ErasedRecord{Partition: id, Offset: start - 1})
+				s.found[e].own.add(layout.ErasedRecord{Partition: id, Offset: start - 1})
 			}
 		}
 	}
@@ -200,11 +248,6 @@ func (t *letterTopics) extend(ctx context.Context, p Partition, start, end recor
 	})
 }
 
-func (s *letterSearch) add(e *layout.Erasure, letter layout.ErasedRecord) {
-	left := s.found[e].left
-	left[letter.Partition] = append(left[letter.Partition], letter)
-}
-
 func (s *letterSearch) scan(ctx context.Context, p Partition, id record.Partition, from, to record.Offset) (failure error) {
 	source := s.erasures[0].Partition
 	err := p.Scan(ctx, from, to, func(event *subscription.Event) bool {
@@ -216,7 +259,7 @@ func (s *letterSearch) scan(ctx context.Context, p Partition, id record.Partitio
 		var e *layout.Erasure
 		e, failure = s.erasureOf(letter.Key, subject.Offset)
 		if e != nil { // Even a letter that quotes nothing may have had an uncommitted twin that did.
-			s.add(e, layout.ErasedRecord{Partition: id, Offset: event.Offset, Timestamp: event.Timestamp})
+			s.found[e].own.add(layout.ErasedRecord{Partition: id, Offset: event.Offset, Timestamp: event.Timestamp})
 		}
 		return failure == nil
 	})
@@ -240,12 +283,4 @@ func (s *letterSearch) erasureOf(key []byte, offset record.Offset) (*layout.Eras
 		return last.erasure, nil
 	}
 	return s.byOffset[offset], nil
-}
-
-// keepsCopy reports whether the queue that has stored a letter in a partition asks for such copies.
-func keepsCopy(view *meta.View, letters record.Partition, subject delivery.Subject) bool {
-	source := view.TopicByName(subject.Topic)
-	target, _ := view.Partition(letters)
-	g := view.Group(subject.Queue)
-	return source != nil && target != nil && g.KeepsCopiesOf(source) && g.Options.DeadLetterTopic == target.Name
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/internal/cluster/meta"
 	"github.com/stela-db/stela/server/internal/events/streams"
 	"github.com/stela-db/stela/server/internal/events/tags"
 	"github.com/stela-db/stela/server/internal/partitions/layout"
@@ -57,12 +58,16 @@ type redactor struct {
 	partition  record.Partition
 	timestamps map[record.Offset]int64 // of those records
 	start      record.Offset           // the records before it are removed, so they are erased too
+	view       *meta.View
+	deleted    *meta.DeletedStores // of view
 }
 
 // addRecord makes the redactor erase a record by its position.
 func (s *redactor) addRecord(e *layout.Erasure, start record.Offset) error {
 	if s.timestamps == nil {
 		s.partition, s.timestamps, s.start = e.Partition, map[record.Offset]int64{}, start
+		s.view = s.View()
+		s.deleted = s.view.DeletedStores()
 	}
 	r, found, err := layout.ReadErasedRecord(s.Index, s.Shard.ID(), e.Partition, e.Offset())
 	if found {
@@ -79,12 +84,20 @@ func (s *redactor) redactRecord(r *record.Record, offset record.Offset, timestam
 	if wanted, ok := s.timestamps[offset]; offset >= s.start && (!ok || wanted != timestamp) {
 		return false
 	}
-	view := s.View()
-	topic, _ := view.Partition(s.partition)
+	topic, _ := s.view.Partition(s.partition)
 	if subject, isLetter := delivery.SubjectOf(r); isLetter && topic != nil && !topic.Options.EventStore {
-		return delivery.RedactLetter(r, offset >= s.start && keepsCopy(view, s.partition, subject))
+		return delivery.RedactLetter(r, offset >= s.start && s.keepsCopy(topic, subject, timestamp))
 	}
 	return r.Key == nil && redact(r)
+}
+
+// keepsCopy reports whether the queue that has stored a letter in a topic asks for such copies.
+func (s *redactor) keepsCopy(letters *meta.Topic, subject delivery.Subject, timestamp int64) bool {
+	g, source := s.view.Group(subject.Queue), s.view.TopicByName(subject.Topic)
+	if g.Options.DeadLetterTopic != letters.Name {
+		return false
+	}
+	return source != nil && g.KeepsCopiesOf(source) || s.deleted.KeepsCopy(g, dated(subject, timestamp))
 }
 
 // redactRun returns the new batches of a run, and how many events it has redacted.
