@@ -156,6 +156,7 @@ func (e *Entry) alarmKey(stream string) []string {
 func Erase(tx *state.Tx, stream string) {
 	for e := range OfStream(tx, stream) {
 		entries.Delete(tx, stream, e.Key)
+		progress.Delete(tx, stream, progressPart, e.Key)
 		queues.Delete(tx, e.Effect, stream)
 		e.deleteAlarm(tx, stream)
 	}
