@@ -93,8 +93,8 @@ func (r *Record) setOutcome(wire *kgo.Record, err error) error {
 	}
 	if errors.Is(err, kerr.InvalidRecord) {
 		if _, isDelayed := r.Header(dueHeader); isDelayed {
-			err = fmt.Errorf("a delay must be a valid time within the topic's retention.ms; "+
-				"send later jobs to a separate topic with a longer retention: %w", err)
+			const advice = "send later jobs to a separate topic with a longer retention"
+			err = fmt.Errorf("a delay must be a valid time within the topic's retention.ms; %s: %w", advice, err)
 		}
 	}
 	if err != nil {

@@ -163,7 +163,7 @@ var homes = map[string][]string{
 	"github.com/dustin/go-humanize":           {"cmd"},
 	"github.com/bojanz/currency":              {"services/event"},
 	"golang.org/x/sync":                       {"server", "bench", "internal/link"},
-	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
+	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame", "internal/network"},
 	"github.com/tidwall/gjson":                {"client", "internal/cloudevents", "internal/recordline", "server/internal/api/browse"},
 	"github.com/twmb/avro":                    {"internal/schemas/formats", "internal/schemas/evolution"},
 	"github.com/bufbuild/protocompile":        {"internal/schemas/formats", "internal/schemas/evolution"},
