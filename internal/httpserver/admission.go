@@ -17,6 +17,8 @@ const (
 	newcomerShare, minNewcomers = 32, 8
 	// newcomerTime is how long a newcomer is safe from newer ones. It covers a TLS handshake and a request.
 	newcomerTime = 250 * time.Millisecond
+	// silentTime is how long a newcomer counts for more than an idle connection, so that a distant client gets in.
+	silentTime = 5 * time.Second
 )
 
 var errTooManyConnections = errors.New("too many connections")
@@ -58,19 +60,20 @@ func (c *connections) makeRoom() (wait time.Duration) {
 	if len(c.open) < places+newcomers {
 		return 0
 	}
-	wait = newcomerTime
-	if oldest := connAt(c.newcomers.Front()); oldest != nil {
-		wait -= time.Since(oldest.accepted)
-		if wait <= 0 {
-			c.evict(oldest)
-			return 0
-		}
+	oldest, idle := connAt(c.newcomers.Front()), connAt(c.firstIdle())
+	var age time.Duration
+	if oldest != nil {
+		age = time.Since(oldest.accepted)
 	}
-	if idle := connAt(c.firstIdle()); idle != nil {
+	switch {
+	case idle != nil && age < silentTime:
 		c.evict(idle)
-		return 0
+	case age >= newcomerTime:
+		c.evict(oldest)
+	default:
+		return newcomerTime - age
 	}
-	return wait
+	return 0
 }
 
 // admit gives a place to a connection whose request has arrived. It returns 0, or the status of the rejection.

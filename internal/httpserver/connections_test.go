@@ -186,6 +186,51 @@ func TestConnectionLimits(t *testing.T) {
 	})
 }
 
+func TestIdleConnectionsGiveWayToSlowNewcomers(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const places, request = 40, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+		pipes := network.NewPipes()
+		listener, err := pipes.Host("server").Listen("server:80")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := config()
+		c.MaxConnections = places
+		s := New(c)
+		s.Handle(Route{Method: "GET", Path: "/", Handler: text("served")})
+		s.Listen(listener)
+		var all sync.WaitGroup
+		all.Go(func() { _ = s.Serve() })
+		ask := func(conn net.Conn) {
+			_, _ = io.WriteString(conn, request)
+			response := make([]byte, 4096)
+			if n, err := conn.Read(response); !strings.HasPrefix(string(response[:n]), "HTTP/1.1 200") {
+				t.Errorf("got %q, %v", response[:n], err)
+			}
+		}
+		for range places {
+			conn := dial(t, pipes)
+			defer conn.Close()
+			ask(conn)
+		}
+		var slow sync.WaitGroup
+		for range 3 * minNewcomers {
+			conn := dial(t, pipes)
+			defer conn.Close()
+			slow.Go(func() {
+				time.Sleep(2 * newcomerTime)
+				ask(conn)
+			})
+			time.Sleep(newcomerTime / minNewcomers)
+		}
+		slow.Wait()
+		if _, err := s.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+		all.Wait()
+	})
+}
+
 // TestRequestsAndStreamsShareTheFiles: a stream leaves one place less for requests.
 func TestRequestsAndStreamsShareTheFiles(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
