@@ -15,6 +15,7 @@ type Reservation struct {
 	budget *Budget
 	free   int64 // Up to this size, the work takes nothing from the budget.
 	held   int64
+	usual  int64 // the least that Await acquires; see Expect
 	wanted int64 // what Await has to acquire; 0 unless Grow has failed
 }
 
@@ -39,11 +40,20 @@ func (r *Reservation) Grow(bytes int) error {
 	// Work that has had its turn may pass the waiting requests, because it would otherwise be wasted.
 	if !r.budget.tryAcquire(size-r.held, r.held > 0) {
 		// Asking for half as much again bounds the number of attempts.
-		r.wanted = min(max(size, r.held+r.held/2), r.budget.total)
+		r.wanted = min(max(size, r.held+r.held/2, r.usual), r.budget.total)
 		return ErrShort
 	}
 	r.held = size
 	return nil
+}
+
+// Expect reserves the usual size of the work, and reports whether it could. If not, the work may still turn out to be
+// small. Otherwise Await waits for at least that size.
+func (r *Reservation) Expect(bytes int) bool {
+	r.usual = int64(bytes)
+	isShort := r.Grow(bytes) != nil
+	r.wanted = 0
+	return !isShort
 }
 
 // IsShort reports whether Grow has failed since the last successful Await.

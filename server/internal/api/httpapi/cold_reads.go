@@ -17,14 +17,20 @@ import (
 // maxColdReads is well below the calls that a leader takes from this node at once.
 const maxColdReads = 16
 
+// maxSmallReads is how many reads may try at a time whether their pages are too small to need memory. Each may
+// have to decompress a batch first.
+const maxSmallReads = 4
+
 // coldReads runs the reads of events, which may have to wait for the tier.
 type coldReads struct {
 	memory *responseMemory
 	turns  chan struct{} // has an element for each read that may wait for the tier
+	small  chan struct{} // has an element for each read that runs although the memory is taken
 }
 
 func newColdReads(memory *responseMemory) *coldReads {
-	return &coldReads{memory: memory, turns: make(chan struct{}, min(maxColdReads, max(1, memory.total/memory.perResponse)))}
+	turns := min(maxColdReads, max(1, memory.total/memory.perResponse))
+	return &coldReads{memory: memory, turns: make(chan struct{}, turns), small: make(chan struct{}, maxSmallReads)}
 }
 
 // pageBytes returns how large the page of a request may be. The rest of its memory is left for the encoding and
@@ -41,8 +47,13 @@ type bodyReader func(ctx context.Context, room *budget.Reservation, patient bool
 func (c *coldReads) respond(r *httpserver.Request, read bodyReader) error {
 	size, err := c.memory.respond(r, func(room *budget.Reservation) ([]byte, error) {
 		// An ordinary page then needs only one attempt, and the number of reads at a time is bounded.
-		if err := room.Grow(c.memory.perResponse); err != nil {
-			return nil, err
+		if !room.Expect(c.memory.perResponse) {
+			select {
+			case c.small <- struct{}{}:
+				defer func() { <-c.small }()
+			case <-r.Context.Done():
+				return nil, outOfMemory("no memory for a response")
+			}
 		}
 		return read(patience.None(r.Context), room, false)
 	})

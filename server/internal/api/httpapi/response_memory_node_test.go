@@ -59,6 +59,16 @@ func TestSlowReadersOfLargeEvents(t *testing.T) {
 				if used := liveBytes() - before; used > memory+eventBytes {
 					n.t.Errorf("the responses take %d MiB", used>>20)
 				}
+				n.createTopic("notes", 1, map[string]*string{"eventstore.enable": new("true")})
+				small := &kgo.Record{Topic: "notes", Key: []byte("n"), Value: []byte("{}")}
+				if err := producer.ProduceSync(n.t.Context(), small).FirstErr(); err != nil {
+					n.t.Fatal(err)
+				}
+				for stream, want := range map[string]int{"n": http.StatusOK, "missing": http.StatusNotFound} {
+					if status, _, text := n.request("GET", "/v1/topics/notes/streams/"+stream, ""); status != want {
+						n.t.Errorf("a small read beside them: %d %s", status, text)
+					}
+				}
 				close(resume)
 				all.Wait()
 			})
