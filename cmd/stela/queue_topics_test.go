@@ -15,7 +15,8 @@ func TestDeadLetterTopicKeepsItsLetters(t *testing.T) {
 	s.expect(0, "", "topic create jobs")
 	s.expect(0, "", "cluster config set log.retention.bytes=500 log.cleanup.policy=compact")
 	s.expect(0, "", "queue create workers -t jobs --dead-letters dlq.jobs")
-	s.expect(0, "", "topic export dlq.jobs", `"retention.bytes":"-1"`, `"cleanup.policy":"delete"`)
+	s.expect(0, "", "topic export dlq.jobs", `"errors.deadletterqueue.group.enable":"true"`)
+	s.expect(0, "", "topic describe dlq.jobs --all", "retention.bytes -1", "retention.ms -1", "cleanup.policy delete")
 	for _, change := range []string{"-c cleanup.policy=compact", "-c eventstore.enable=true"} {
 		s.expect(1, "", "topic alter dlq.jobs "+change, "dead letters")
 	}

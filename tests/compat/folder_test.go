@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -20,7 +21,9 @@ import (
 
 // added matches what newer services add to the data: the address of the payment provider, their
 // checkpoints and routes, and the topics of the customers' keys, of mails and of dead letters.
-var added = regexp.MustCompile(`^(topic (payment-provider|order-keys|order-mails|order-notifications|dlq\.notification|[a-z-]+-checkpoints|[a-z]+-input-routes) |record (payment-provider|[a-z-]+-checkpoints|[a-z]+-input-routes)/0 |record order-notifications/)`)
+var added = regexp.MustCompile(`^(topic (payment-provider|order-keys|order-mails|order-notifications|dlq\.notification|[a-z-]+-checkpoints|[a-z-]+-input-routes) |record (payment-provider|[a-z-]+-checkpoints|[a-z-]+-input-routes)/0 |record order-notifications/)`)
+
+func isMail(line string) bool { return strings.HasPrefix(line, "record order-mails/") }
 
 // TestOldFolder opens data directories of old releases, one of a single node with the order services and those of three
 // nodes, and compares their content with what the old release reported, before and after this release has written to
@@ -57,6 +60,9 @@ func openFolder(t *testing.T, release string, count int) {
 			})
 		}
 		got = slices.DeleteFunc(got, added.MatchString)
+		if !slices.ContainsFunc(want, isMail) { // The orders of a shop without mails get theirs now.
+			got = slices.DeleteFunc(got, isMail)
+		}
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s: old release (-), this release (+):\n%s", when, diff)
 		}

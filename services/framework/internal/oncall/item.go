@@ -94,6 +94,12 @@ type place struct {
 	Stream string    `json:"s"`
 	Number int64     `json:"n,omitempty"`
 	Key    string    `json:"k"`
+}
+
+// A cursor says where a list or an action continues.
+type cursor struct {
+	place
+
 	// Began has the end of each partition of the service's topic when an action began. A list has none.
 	Began []int64 `json:"b,omitempty"`
 }
@@ -113,8 +119,8 @@ func (p *place) compare(q *place) int {
 	return -1
 }
 
-func (p *place) String() string {
-	data, _ := json.Marshal(p) // Its due time was read from JSON.
+func (c *cursor) String() string {
+	data, _ := json.Marshal(c) // Its due time was read from JSON.
 	return base64.RawURLEncoding.EncodeToString(data)
 }
 
@@ -145,7 +151,7 @@ func (f *Filter) Check(kind Kind) error {
 }
 
 // start returns the place after which the list continues. The zero place is before all others.
-func (f *Filter) start(kind Kind) (after place, _ error) {
+func (f *Filter) start(kind Kind) (after cursor, _ error) {
 	if f.After == "" {
 		return after, nil
 	}

@@ -36,7 +36,7 @@ type query struct {
 	Filter
 
 	names []Name // those that the filter selects
-	after place
+	after cursor
 	now   time.Time
 }
 
@@ -47,7 +47,7 @@ func (q *query) page(sources []Source) Page {
 		for _, name := range q.names {
 			count := 0
 			for it := range q.scan(source.Tx, name) {
-				if it.place.compare(&q.after) <= 0 || !q.matches(&it) || !source.has(it.Stream) || q.isNew(&it) {
+				if it.place.compare(&q.after.place) <= 0 || !q.matches(&it) || !source.has(it.Stream) || q.isNew(&it) {
 					continue
 				}
 				if items, count = append(items, it), count+1; count > q.Limit {
@@ -60,8 +60,7 @@ func (q *query) page(sources []Source) Page {
 	if len(items) <= q.Limit {
 		return Page{Items: items}
 	}
-	next := items[q.Limit-1].place
-	next.Began = q.after.Began
+	next := cursor{items[q.Limit-1].place, q.after.Began}
 	return Page{Items: items[:q.Limit], Next: next.String()}
 }
 
@@ -138,7 +137,7 @@ func (q *query) scanCalls(tx *state.Tx, name Name, yield func(Item) bool) {
 	if name.Effect < after.Effect {
 		return
 	} else if name.Effect > after.Effect {
-		after = place{}
+		after = cursor{}
 	}
 	queue := func(stream, key string) bool {
 		for e, found := outbox.Get(tx, stream, key); found; e, found = outbox.Get(tx, stream, e.Next) {

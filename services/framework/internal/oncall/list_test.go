@@ -96,7 +96,7 @@ func withTimers(t testing.TB, config state.Config, count int) (*state.Database, 
 	}
 	first := query{Limit: defaultPage, names: namesOf(Timers, "t"), now: epoch}
 	middle, failing := first, first
-	middle.after, failing.State = place{Due: epoch.Add(time.Duration(count/2) * time.Second), Effect: "t"}, "failing"
+	middle.after.place, failing.State = place{Due: epoch.Add(time.Duration(count/2) * time.Second), Effect: "t"}, "failing"
 	return database, map[string]*query{"first": &first, "middle": &middle, "failing": &failing}
 }
 
