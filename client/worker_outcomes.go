@@ -89,7 +89,7 @@ func (w *worker) report(ctx context.Context, results []result) {
 			w.report(ctx, results[half:])
 			return
 		}
-		logger.Warn("the cluster does not take the retry time of a message", "queue", w.queue.name, "error", err)
+		w.queue.client.warnings.Warn("the cluster does not take the retry time of a message", "queue", w.queue.name, "error", err)
 		if r := results[0]; len(o.Return) > 0 {
 			go w.returnLater(r.receipt, o.RetryAfter[r.receipt]) // ends before the message leaves open
 		} else {

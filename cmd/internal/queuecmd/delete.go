@@ -33,7 +33,7 @@ empty a queue or to start over, use 'stela queue reset'.`,
 			if err == nil {
 				deleted = append(deleted, name)
 				if before.Backlog > 0 {
-					fmt.Fprintln(c.Err, cli.NoteLine("queue %s leaves up to %d unsettled messages; if it is created again, it gets those that its topics still have", command.Escape(name), before.Backlog))
+					fmt.Fprintln(c.Err, cli.NoteLine("queue %s leaves up to %d unsettled messages; if it is created again without --from, it gets those that its topics still have", command.Escape(name), before.Backlog))
 				}
 			}
 			return err
