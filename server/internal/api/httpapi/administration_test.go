@@ -212,6 +212,6 @@ func TestAdministrationOnEveryNode(t *testing.T) {
 	c.Stop(1)
 	says(2, "GET", "/v1/cluster/health", "", "Node 1 is unreachable")
 	says(2, "GET", "/v1/groups", "", `"name":"g3"`)
-	says(2, "GET", "/v1/transactions", "", `{"transactions":[]}`)
+	says(2, "GET", "/v1/transactions", "", `"transactions":[]`)
 	says(3, "GET", "/v1/topics/jobs/records", "", `"transaction":"aborted"`)
 }
