@@ -29,7 +29,7 @@ func TestReadModel(t *testing.T) {
 		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
 		"frozen": frozenInstance, "chunks": longBatch, "careless": careless, "captured": publication, "extensions": extensions,
-		"pooled": pooled, "revoked": revokedGrants, "policies": rowSecurity, "children": foreignKeys, "resets": reset,
+		"pooled": pooled, "revoked": revokedGrants, "policies": rowSecurity, "children": foreignKeys,
 		"dependents": dependents, "kept": keptVersion, "blocked": blockedTakeover, "rejected": badValues,
 		"general": generalErrors, "triggers": foreignTriggers, "troubled": troubleAtStart, "late": lateMistake,
 		"rewritten": rewrittenTable, "slow": slowBatch, "latin": latin1,
@@ -37,6 +37,8 @@ func TestReadModel(t *testing.T) {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
 	}
 	cases.Wait()
+	// A reset deletes its checkpoint topic, which every other program reads at its first start.
+	t.Run("resets", func(t *testing.T) { reset(newFixture(t, "resets", server, cluster)) })
 	t.Run("outage", func(t *testing.T) { outage(newFixture(t, "outage", server, cluster)) })
 }
 
