@@ -30,7 +30,7 @@ func TestReadModel(t *testing.T) {
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
 		"frozen": frozenInstance, "chunks": longBatch, "careless": careless, "captured": publication, "extensions": extensions,
 		"pooled": pooled, "revoked": revokedGrants, "policies": rowSecurity, "children": foreignKeys,
-		"dependents": dependents, "kept": keptVersion, "blocked": blockedTakeover, "rejected": badValues,
+		"kept": keptVersion, "blocked": blockedTakeover, "rejected": badValues,
 		"general": generalErrors, "triggers": foreignTriggers, "troubled": troubleAtStart, "late": lateMistake,
 		"rewritten": rewrittenTable, "slow": slowBatch, "latin": latin1,
 	} {
@@ -39,6 +39,7 @@ func TestReadModel(t *testing.T) {
 	cases.Wait()
 	// A reset deletes its checkpoint topic, which every other program reads at its first start.
 	t.Run("resets", func(t *testing.T) { reset(newFixture(t, "resets", server, cluster)) })
+	t.Run("dependents", func(t *testing.T) { dependents(newFixture(t, "dependents", server, cluster)) })
 	t.Run("outage", func(t *testing.T) { outage(newFixture(t, "outage", server, cluster)) })
 }
 
