@@ -8,10 +8,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/framework/internal/parking"
-	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/framework/internal/timers"
 	"github.com/stela-db/stela/services/state"
 )
@@ -31,14 +33,15 @@ const (
 // An announcer keeps the instance's record in the checkpoint topic current, which the console reads.
 type announcer struct {
 	*env
-	shared *sharedLog
-	owner  *ownership
-	member *groupMember
-	lists  *listingWriter
-	folded *progress.Position
-	ready  func() error
-	lag    func(context.Context) (int64, error)
-	lagAge func() time.Duration
+	shared   *sharedLog
+	owner    *ownership
+	member   *groupMember
+	lists    *listingWriter
+	standing *externalStanding
+	folded   func() client.Offsets
+	ready    func() error
+	lag      func(context.Context) (int64, error)
+	lagAge   func() time.Duration
 
 	// The goroutine of run owns all below, and signOff does after its end.
 	self    checkpoints.Instance // as it was written last
@@ -99,6 +102,37 @@ func (a *announcer) start(identity string) {
 	}
 }
 
+// runEarly announces a read model while its session waits for PostgreSQL, until ctx ends. The session opens its
+// shared log only after the database, so a copy of the announcer writes with a producer of its own.
+func (a *announcer) runEarly(ctx context.Context) {
+	if !a.awaitRecordedRelease(ctx) {
+		return
+	}
+	producer, err := a.client.Producer(client.ProducerConfig{})
+	if err != nil {
+		return // The session reports the same error when it opens its shared log.
+	}
+	defer producer.Close()
+	early := *a
+	// This log stays empty. One that is not followed would take running instances for silent, and delete their records.
+	early.shared = &sharedLog{env: a.env, Log: checkpoints.NewLog(), producer: producer}
+	early.self.Release, early.self.KeptSince = a.release.Release.ID(), a.self.StartedAt
+	_ = every(ctx, publishPeriod, func() error { early.announce(ctx); return nil })
+}
+
+// awaitRecordedRelease reports whether the log has the record that start needs. It pauses first, because a healthy
+// database opens sooner.
+func (a *announcer) awaitRecordedRelease(ctx context.Context) bool {
+	for sleep.For(ctx, publishPeriod) == nil {
+		log := checkpoints.NewLog()
+		_, err := log.Load(ctx, a.client, a.definition.checkpointTopic())
+		if err == nil || client.IsDenied(err) || client.IsUnknownTopic(err) {
+			return err == nil && !a.release.isMissingFrom(log.Releases())
+		}
+	}
+	return false
+}
+
 // announce writes the record if it has news or is getting old.
 func (a *announcer) announce(ctx context.Context) {
 	t, next := a.owner.term.Load(), a.self
@@ -115,6 +149,11 @@ func (a *announcer) announce(ctx context.Context) {
 		next.FailingTimers = failing.Count
 	}
 	next.Lagging = a.lagAge() > maxLag
+	if a.definition.external != nil {
+		next.WaitsForDatabase = a.notices.trouble.Load() != nil
+		next.ViewsFrozen = a.standing.unfoldedFor() >= external.GoneAfter
+		next.CannotTakeOver = a.standing.cannotTakeOver.Load()
+	}
 	a.lists.condition.Store(new(next.Condition))
 	hasNews := next.Condition != a.self.Condition || !slices.Equal(next.Partitions, a.self.Partitions)
 	if listed := a.lists.listed.Load(); listed != nil {
@@ -126,8 +165,7 @@ func (a *announcer) announce(ctx context.Context) {
 	oldest := a.member.timers.Oldest()
 	isOverdue := a.isOverdue(a.self.TimerDueAt, a.written) || oldest != nil && a.isOverdue(oldest.Due, a.now())
 	period := announcePeriod
-	folded, _ := a.folded.Current()
-	hasMoved := !a.self.Reached.Includes(next.Reached) || a.definition.Topic == "" && !a.self.Offsets.Includes(folded)
+	hasMoved := !a.self.Reached.Includes(next.Reached) || a.definition.Topic == "" && !a.self.Offsets.Includes(a.folded())
 	if isOverdue || hasMoved || a.self.Lag != 0 {
 		period = laggingPeriod
 	}
@@ -148,8 +186,7 @@ func (a *announcer) measureLag(ctx context.Context, next *checkpoints.Instance) 
 	if next.Lag, err = a.lag(ctx); err != nil {
 		next.Lag = -1
 	}
-	folded, _ := a.folded.Current()
-	position := folded.String() + " " + a.owner.term.Load().processed().String()
+	position := a.folded().String() + " " + a.owner.term.Load().processed().String()
 	if next.Lag == 0 || position != a.position {
 		a.position, a.stalled = position, time.Time{}
 	}
@@ -179,7 +216,7 @@ func (a *announcer) signOff(ctx context.Context) {
 // write completes a record with its positions, and writes it. After a failure, the next call of announce tries again.
 func (a *announcer) write(ctx context.Context, next checkpoints.Instance, others ...checkpoints.Entry) {
 	if a.definition.Topic == "" {
-		next.Offsets, _ = a.folded.Current()
+		next.Offsets = a.folded()
 	}
 	if a.shared.publish(ctx, append(others, checkpoints.Entry{Instance: &next})) == nil {
 		a.self, a.written = next, a.now()

@@ -17,6 +17,10 @@ type externalStanding struct {
 	caughtUp atomic.Bool
 	// excused says that it has caught up once or has met trouble in the database.
 	excused atomic.Bool
+	// cannotTakeOver says that the last attempt to take over the views has failed.
+	cannotTakeOver atomic.Bool
+	// checkpoint has the offsets and the parked count that the database has reported last. It is nil before the first.
+	checkpoint atomic.Pointer[external.Checkpoint]
 	// views is what the database has said last. Until it responds, FoldedAt is the start of the process.
 	views      atomic.Pointer[external.Views]
 	refreshing sync.Mutex // guards writes of views, so that an earlier result cannot replace a later one
@@ -52,9 +56,23 @@ func (e *externalStanding) ready() error {
 // isExcused reports whether the program may be ready although this component is not.
 func (e *externalStanding) isExcused() bool { return e.excused.Load() && e.ready() == nil }
 
-// addTo reports for how long the views are not known to have been folded.
+// unfoldedFor returns for how long the views are not known to have been folded.
+func (e *externalStanding) unfoldedFor() time.Duration {
+	return max(0, time.Since(e.views.Load().FoldedAt))
+}
+
+// parked returns the last known number of parked events.
+func (e *externalStanding) parked() int64 {
+	if at := e.checkpoint.Load(); at != nil {
+		return at.Parked
+	}
+	return 0
+}
+
+// addTo adds the figures that the status also has between two sessions.
 func (e *externalStanding) addTo(status *Status) {
-	age := max(0, time.Since(e.views.Load().FoldedAt))
+	status.Parked = e.parked()
+	age := e.unfoldedFor()
 	status.UnfoldedViewSeconds = age.Seconds()
 	if age >= external.GoneAfter {
 		status.addDetail("as far as this one knows, no instance has folded the views for %.0f s", age.Seconds())

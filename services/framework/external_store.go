@@ -159,6 +159,7 @@ func (s *externalStore) copyCheckpoint(at external.Checkpoint) error {
 		return nil // Another goroutine has copied a newer one.
 	}
 	s.core.lot.SetEvents(at.Parked)
+	s.standing.checkpoint.Store(&external.Checkpoint{Folded: at.Folded.Clone(), Parked: at.Parked})
 	tx := s.core.database.Begin()
 	for topic, offsets := range at.Folded {
 		for partition, next := range offsets {
@@ -222,7 +223,7 @@ func (s *externalStore) watch(ctx context.Context) error {
 // tend also publishes the version. Its errors do not stop the fold, so they only go into the status.
 func (s *externalStore) tend(ctx context.Context) error {
 	defer s.excuseIfSlow()()
-	err := cmp.Or(s.followDrops(ctx), s.retryParked(ctx), s.database.Publish(ctx))
+	err := cmp.Or(s.followDrops(ctx), s.retryParked(ctx), s.publish(ctx))
 	if s.standing.ready() != nil { // The version may just have taken over.
 		err = cmp.Or(err, s.standing.refresh(ctx, s.database))
 	}
@@ -236,6 +237,15 @@ func (s *externalStore) tend(ctx context.Context) error {
 		s.logger.Warn("the read model needs attention", "service", s.definition.Name, "error", err)
 	}
 	return nil
+}
+
+// publish tries to give the views to this version, and keeps the outcome for the console.
+func (s *externalStore) publish(ctx context.Context) error {
+	err := s.database.Publish(ctx)
+	if ctx.Err() == nil {
+		s.standing.cannotTakeOver.Store(errors.As(err, new(external.TakeoverError)))
+	}
+	return err
 }
 
 // followDrops applies the drops that were made through another version.

@@ -201,10 +201,12 @@ const lagTimeout = time.Second
 
 // lag returns how many events of the folded and the input topics are not processed yet.
 func (s *session) lag(ctx context.Context) (lag int64, err error) {
+	if trouble := s.notices.trouble.Load(); trouble != nil && s.standing.checkpoint.Load() == nil {
+		return 0, *trouble // The database has never told this process how far its rows are.
+	}
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	folded, _ := s.folded.Current()
-	folded = s.excuseAbsent(folded)
+	folded := s.excuseAbsent(s.knownFolded())
 	processed := s.owner.term.Load().processed()
 	for _, side := range []struct {
 		topics []string

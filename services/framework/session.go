@@ -47,6 +47,7 @@ type session struct {
 	stranded  *strandedWatch
 	losses    *lossCheck
 	announcer *announcer
+	standing  *externalStanding
 	declared  []client.Topic
 
 	ready      atomic.Bool  // the topics were folded up to their ends at the start
@@ -101,6 +102,8 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 			e.background.start(func() { inputs.releaseParked(e.ctx) })
 		}}
 		rows = member.store
+	} else {
+		core.lot.SetEvents(s.standing.parked()) // An outage must not resolve the alert about parked events.
 	}
 	var mirror *oncall.Mirror
 	if s.definition.divided {
@@ -113,11 +116,12 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
 		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division, mirror: mirror, declared: s.config.Topics,
 		stranded: &strandedWatch{env: e, shared: shared, owner: owner}, losses: &lossCheck{env: e, topics: topics, shared: shared},
+		standing: s.standing,
 	}
 	lists := &listingWriter{env: e, shared: shared, owner: owner, store: rows, names: oncallService{s}.Names, ready: &current.ready}
 	lists.items = listedItems{client: e.client, known: map[subject]knownItem{}}
 	current.announcer = &announcer{
-		env: e, shared: shared, owner: owner, member: member, lists: lists, folded: folder.folded,
+		env: e, shared: shared, owner: owner, member: member, lists: lists, standing: s.standing, folded: current.knownFolded,
 		ready: s.Ready, lag: current.lag, lagAge: current.lagAge, self: s.describeInstance(e),
 	}
 	return current
@@ -175,10 +179,19 @@ func (s *session) checkLag() error {
 	return s.topics.monitor.check(s.now(), s.excuse(folded))
 }
 
+// knownFolded returns the offsets that the state has reached. A session that waits for PostgreSQL has none of its
+// own, so it returns those of the session before it.
+func (s *session) knownFolded() client.Offsets {
+	if at := s.standing.checkpoint.Load(); at != nil {
+		return at.Folded
+	}
+	folded, _ := s.folded.Current()
+	return folded
+}
+
 // lagAge returns how long the oldest input in progress has waited, or how long the state has lagged behind the log.
 func (s *session) lagAge() time.Duration {
-	folded, _ := s.folded.Current()
-	age := s.topics.monitor.lag(s.now(), s.excuse(folded))
+	age := s.topics.monitor.lag(s.now(), s.excuse(s.knownFolded()))
 	if oldest := s.owner.term.Load().inputs.Oldest(); !oldest.IsZero() {
 		age = max(age, s.now().Sub(oldest))
 	}

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"sync"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -9,7 +10,7 @@ import (
 
 // start makes the session ready. The sequence is the same for all stores.
 func (s *session) start(ctx context.Context, identity string, first []event.StoredEvent) error {
-	if err := s.store.open(ctx); err != nil {
+	if err := s.openStore(ctx); err != nil {
 		return err
 	}
 	folded, _ := s.folded.Current()
@@ -49,6 +50,32 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 	s.ready.Store(true)
 	s.logger.Info("caught up", "service", s.definition.Name, "events", end.Events())
 	return nil
+}
+
+// openStore opens the store. PostgreSQL can delay that for a whole outage, so the instance meanwhile measures
+// its lag and announces itself.
+func (s *session) openStore(ctx context.Context) error {
+	if s.definition.external == nil {
+		return s.store.open(ctx)
+	}
+	waiting, stop := context.WithCancel(ctx)
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	defer stop()
+	reporting.Go(func() { s.announcer.runEarly(waiting) })
+	reporting.Go(func() {
+		_ = every(waiting, monitorInterval, func() error { s.measureEnd(waiting); return nil })
+	})
+	return s.store.open(ctx)
+}
+
+// measureEnd lets the lag grow older before watchLog runs.
+func (s *session) measureEnd(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+	defer cancel()
+	if end, err := s.client.EndOffsets(ctx, s.definition.foldedTopics()...); err == nil {
+		s.topics.monitor.recordEnd(s.now(), end, s.knownFolded())
+	}
 }
 
 // follow starts the loops that read the log, and waits until the store has reached end, if it has to.

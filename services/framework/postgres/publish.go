@@ -46,7 +46,7 @@ func (s *store) Publish(ctx context.Context) error {
 			return fmt.Errorf("version %d has taken over, so this instance can be stopped", published)
 		case published >= 0:
 			if err := s.overtake(ctx, tx, published); err != nil {
-				return fmt.Errorf("version %d stays published: %w", published, err)
+				return external.TakeoverError{Err: fmt.Errorf("version %d stays published: %w", published, err)}
 			}
 		}
 		switched = true
@@ -56,7 +56,7 @@ func (s *store) Publish(ctx context.Context) error {
 		err = fmt.Errorf("%q; drop that object, and create it again afterwards", failure.Detail)
 	}
 	if switched && err != nil {
-		return fmt.Errorf("version %d cannot take over yet: %w", own, err)
+		return external.TakeoverError{Err: fmt.Errorf("version %d cannot take over yet: %w", own, err)}
 	}
 	if switched {
 		s.Logger.Info("published the version", "service", s.model.name, "version", own)

@@ -204,17 +204,24 @@ func restored(f *fixture) {
 }
 
 func outage(f *fixture) {
+	f.add("parked", -1)
 	i := f.serve(f.model(1)).ready()
 	beside := f.serveBeside(f.model(1))
 	f.server.Crash()
 	f.add("a", 1)
 	f.contains(i.get("a", nil), "503 ")
 	i.await("status", "waiting for PostgreSQL: failed to connect")
+	i.awaitPage("/ops/status", `"lagEvents":1,`)
+	i.awaitPage("/ops/status", `"lagSeconds":[1-9]`)
+	i.awaitPage("/ops/status", `"parked":1,`)
+	i.awaitAnnouncement(`"parkedEvents":1,"waitsForDatabase":true`)
 	if i.probe(f.Context()) == nil {
 		f.Error("a program with only this model is ready")
 	}
 	f.check(beside.probe(f.Context()))
-	f.contains(f.serveBeside(f.model(1)).get("a", nil), "503 ")
+	late := f.serveBeside(f.model(1))
+	f.contains(late.get("a", nil), "503 ")
+	late.awaitAnnouncement(`"waitsForDatabase":true,"lag":-1`)
 	f.server.Restart()
 	f.awaitTotals("[a 1]")
 }

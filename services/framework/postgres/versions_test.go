@@ -77,6 +77,7 @@ func blockedTakeover(f *fixture) {
 	} {
 		for _, next := range []*instance{f.serve(f.model(2+i, test.tables)), f.startBeside(f.model(2+i, test.tables))} {
 			next.awaitPage("/ops/status", test.reason)
+			next.awaitAnnouncement(`"cannotTakeOver":true`)
 			f.contains(fmt.Sprint(next.probe(f.Context())), "503")
 			next.stop()
 		}
@@ -89,11 +90,34 @@ func blockedTakeover(f *fixture) {
 	f.exec("update NAME_v1.stela_version set seen = now() - interval '1 hour'")
 	next.awaitPage("/metrics", `stela_service_unfolded_view_seconds{service="`+f.name+`"} 36\d\d`)
 	next.awaitPage("/ops/status", "no instance has folded the views")
+	next.awaitAnnouncement(`"viewsFrozen":true`)
 	next.stop()
 	next = f.serveBeside(f.model(2, otherColumns))
 	f.exec("drop view report")
 	next.awaitPage("/metrics", `stela_service_unfolded_view_seconds{service="`+f.name+`"} \d\b`)
 	f.serve(f.model(1)).ready().await("status", "version 2 has taken over")
+}
+
+// awaitAnnouncement waits until the instance has told the console something.
+func (i *instance) awaitAnnouncement(want string) {
+	i.Helper()
+	testcluster.Eventually(i, "the instance announces "+want, func(ctx context.Context) error {
+		end, err := i.log.EndOffsets(ctx, i.name+"-checkpoints")
+		if err != nil {
+			return err
+		}
+		var last string
+		err = i.log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+			if strings.Contains(string(r.Value), `"address":"`+i.address+`"`) {
+				last = string(r.Value)
+			}
+			return nil
+		}})
+		if err == nil && !strings.Contains(last, want) {
+			err = fmt.Errorf("got %s", last)
+		}
+		return err
+	})
 }
 
 // awaitPage requests a path until the response matches a pattern.

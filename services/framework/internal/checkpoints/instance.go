@@ -77,6 +77,13 @@ type Condition struct {
 	ParkedInputs  int64 `json:"parkedInputs,omitempty"`
 	FailingCalls  int   `json:"failingCalls,omitempty"`
 	FailingTimers int   `json:"failingTimers,omitempty"`
+
+	// WaitsForDatabase says that a read model cannot use PostgreSQL. Its other figures are then the last known ones.
+	WaitsForDatabase bool `json:"waitsForDatabase,omitempty"`
+	// ViewsFrozen says that the published version is not known to have had an instance within the last minute.
+	ViewsFrozen bool `json:"viewsFrozen,omitempty"`
+	// CannotTakeOver says that the views should show this instance's version, and that the last attempt has failed.
+	CannotTakeOver bool `json:"cannotTakeOver,omitempty"`
 }
 
 // An announcement is the record of an Instance. It stays encoded, because a running service needs only its time.

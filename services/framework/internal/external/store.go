@@ -35,6 +35,12 @@ func (b Blocker) Error() string { return b.Err.Error() }
 // Unwrap returns the cause.
 func (b Blocker) Unwrap() error { return b.Err }
 
+// A TakeoverError says why a version that should have the views has not got them.
+type TakeoverError struct{ Err error }
+
+// Error implements error.
+func (t TakeoverError) Error() string { return t.Err.Error() }
+
 // GoneAfter is how long a version must have had no instance before it counts as stopped.
 const GoneAfter = time.Minute
 

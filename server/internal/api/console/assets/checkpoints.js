@@ -119,6 +119,8 @@ function instanceOf(at, status, listing) {
     parked: positionsOf(status.parked), parkedEvents: numberOf(status.parkedEvents), parkedInputs: numberOf(status.parkedInputs),
     pendingCalls: numberOf(status.pendingCalls), failingCalls: numberOf(status.failingCalls),
     failingTimers: numberOf(status.failingTimers), timerDue: Date.parse(textOf(status.timerDueAt)) || Infinity,
+    waitsForDatabase: status.waitsForDatabase === true, viewsFrozen: status.viewsFrozen === true,
+    cannotTakeOver: status.cannotTakeOver === true,
   };
 }
 

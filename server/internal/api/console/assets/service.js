@@ -8,7 +8,8 @@ import { count, duration, plural, shorten } from './format.js';
 import { link } from './page.js';
 import { commandList, emptyState, figures } from './parts.js';
 import {
-  grace, instancesBadge, isListed, isReported, itemsOf, lagBadge, lagCount, lagOf, problemCount, totalsOf,
+  databaseProblems, grace, instancesBadge, isListed, isReported, itemsOf, lagBadge, lagCount, lagOf, problemCount,
+  totalsOf,
 } from './service_state.js';
 import { lastReport } from './services.js';
 import { badge, notice, section, table } from './widgets.js';
@@ -95,8 +96,13 @@ function contentOf(service, lag, rows, now) {
         : restOf(service, { isKnown, left: total - shown.length }, words),
     ));
   };
+  const problems = databaseProblems(service).map(({ headline, instance }) => notice(
+    'bad', `The service has ${headline}.`,
+    h('p', {}, 'This command says why:'), commandList([commandOf(instance, 'status')]),
+  ));
+  const absence = service.isDown && notice('bad', 'The service has no instance.', lastReport(service));
   return [
-    h('div', {}, service.isDown && notice('bad', 'The service has no instance.', lastReport(service))),
+    h('div', { class: 'stack tight' }, absence, problems),
     figures(
       ['Oldest input', lagBadge(service, lag)], ['Lag', lagCount(service, lag)],
       ['Parked', problemCount(totals.parked, isReported(service))], ...(isEntity ? entityFigures : []),

@@ -55,6 +55,21 @@ export function totalsOf({ latest, isDown }, now) {
 }
 
 /**
+ * Returns what keeps a read model's views in PostgreSQL from being current. Each headline continues "NAME has".
+ * An instance writes no error into the log, so only its own status has the cause.
+ * @param {Service} service
+ */
+export function databaseProblems({ live }) {
+  /** @type {[string, Instance | undefined][]} */
+  const problems = [
+    ['an instance that waits for its database', live.find((i) => i.waitsForDatabase)],
+    ['views that no instance is known to keep current', live.find((i) => i.viewsFrozen)],
+    ['a version that cannot take over the views', live.find((i) => i.cannotTakeOver)],
+  ];
+  return problems.flatMap(([headline, instance]) => (instance ? [{ headline, instance }] : []));
+}
+
+/**
  * Returns one list of all the latest instances.
  * @param {Service} service
  * @param {Kind} kind
@@ -131,6 +146,8 @@ export function lagBadge({ isDown, live }, { events, ms }) {
   if (ms !== undefined && ms >= grace) return badge(`${duration(ms)} behind`, isDown ? 'bad' : 'warn');
   if (events === undefined || (events > 0 && ms === undefined)) return badge('unknown');
   if (isDown) return badge('stopped');
+  if (live.some((i) => i.waitsForDatabase)) return badge('no database', 'bad');
+  if (live.some((i) => i.viewsFrozen)) return badge('views frozen', 'bad');
   if (live.some((i) => i.state !== 'ready')) return badge('catching up', 'warn');
   return badge(events === 0 ? 'caught up' : 'keeping up', 'good');
 }
@@ -140,9 +157,11 @@ export function instancesBadge({ isDown, live, unnamed }) {
   if (isDown) return badge('no instance', 'bad');
   if (live.length + unnamed === 0) return badge('unknown');
   const ready = live.filter((i) => i.state === 'ready').length;
+  const waiting = live.filter((i) => i.state !== 'ready' && i.waitsForDatabase).length;
   const badges = [
     ready > 0 && badge(`${ready} ready`, 'good'),
-    live.length > ready && badge(`${live.length - ready} catching up`, 'warn'),
+    live.length > ready + waiting && badge(`${live.length - ready - waiting} catching up`, 'warn'),
+    waiting > 0 && badge(`${waiting} without database`, 'bad'),
     unnamed > 0 && badge(`${unnamed} without status`),
   ];
   return badges.flatMap((each) => (each ? [each, ' '] : []));

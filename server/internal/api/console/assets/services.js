@@ -8,7 +8,7 @@ import { duration, plural, shorten } from './format.js';
 import { link } from './page.js';
 import { emptyState, listing } from './parts.js';
 import {
-  instancesBadge, isListed, isReported, itemsOf, lagBadge, lagCount, lagOf, problemCount, totalsOf,
+  databaseProblems, instancesBadge, isListed, isReported, itemsOf, lagBadge, lagCount, lagOf, problemCount, totalsOf,
 } from './service_state.js';
 import { storyForm } from './story.js';
 import { badge, notice } from './widgets.js';
@@ -99,6 +99,7 @@ function problemsOf(s, parked) {
   const key = parked?.stream === undefined ? '' : `Key ${shorten(parked.stream, 80)}: `;
   return [
     s.isDown && problem('no instance', lastReport(s)),
+    ...databaseProblems(s).map(({ headline }) => problem(headline, "The service's status command says why.")),
     s.parked > 0 && problem(plural(s.parked, 'parked event'), parked && key + shorten(reasonOf(parked), 600)),
     s.failingCalls > 0 && problem(plural(s.failingCalls, 'failing call')),
     s.failingTimers > 0 ? problem(plural(s.failingTimers, 'failing timer'))
