@@ -88,7 +88,7 @@ you add --yes. Each stream records who has acted and why.`,
 					return visit(items)
 				})
 				if err != nil {
-					return "", err
+					return "", result.Interruption(&request, err)
 				}
 				return result.Summary(action, &request, count)
 			})

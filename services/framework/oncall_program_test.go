@@ -52,6 +52,7 @@ func TestCommandsForCallsAndTimers(t *testing.T) {
 		{"timers move --help", 0, "timers move --stream 42"},
 		{"timers cancel", 2, "--all"},
 		{"timers cancel --all", 0, "2 would be cancelled"},
+		{"timers move --name remind --to +1h", 0, "add --component bills --yes to act"},
 		{"timers cancel --all --yes", 2, "--reason"},
 		{"timers cancel --all --yes --reason r", 2, "--component"},
 		{"timers move --all --to 2h", 2, "--to"},

@@ -1,12 +1,15 @@
 package oncall
 
 import (
+	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/web"
 )
 
 // In the index of the timers, a year with five digits would come first and hide all that are due.
@@ -45,6 +48,26 @@ func TestDelayCountsFromTheDueTimeOrFromNow(t *testing.T) {
 	for _, by := range []string{"", "-2d", "soon"} {
 		if (&Request{All: true, Reason: "r", By: by}).Check(Move) == nil {
 			t.Errorf("a move by %q was accepted", by)
+		}
+	}
+}
+
+func TestInterruptedMoveSaysHowToContinue(t *testing.T) {
+	for answered, want := range []string{"may have moved", "after 1 changes: context canceled; continue with --after p"} {
+		service := Client{Do: func(_ context.Context, call web.Call) error {
+			result, ok := call.Into.(*Result)
+			if !ok || answered == 0 {
+				return context.Canceled
+			}
+			answered--
+			result.Changed, result.Next = 1, "p"
+			return nil
+		}}
+		request := Request{All: true, By: "48h"}
+		result, err := service.Act(t.Context(), Move, request, func([]Item) error { return nil })
+		err = result.Interruption(&request, err)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q in it", err, want)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (c Client) List(ctx context.Context, kind Kind, filter Filter, visit func([
 }
 
 // Act applies an action page by page, and visits each result. It takes any limit, and 0 for none. It returns the sum
-// of the results without their items, also after an error.
+// of the results without their items, also after an error. Its Next then repeats the page that has failed.
 func (c Client) Act(ctx context.Context, verb Verb, request Request, visit func([]Item) error) (sum Result, err error) {
 	if verb == Move && !request.To.IsZero() {
 		// Version 0.8 would change the timers' InputTime, and rejects a request with this member.
@@ -57,6 +57,9 @@ func (c Client) Act(ctx context.Context, verb Verb, request Request, visit func(
 		sum.Changed, sum.Failed, sum.Hidden = sum.Changed+result.Changed, sum.Failed+result.Failed, result.Hidden
 		return result.Page, visit(result.Items)
 	})
+	if err != nil {
+		sum.Next = cmp.Or(sum.Next, request.After)
+	}
 	return sum, err
 }
 

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/stela-db/stela/services/framework/internal/outbox"
+	"github.com/stela-db/stela/services/web"
 )
 
 // Header returns the titles of the columns of Item.Row.
@@ -94,4 +95,23 @@ func (r *Result) Summary(verb Verb, request *Request, items int) (string, error)
 		line += "; more match, from --after " + r.Next
 	}
 	return line + note, nil
+}
+
+// Interruption adds to the error of an action how far the action has come, and how to continue it.
+func (r *Result) Interruption(request *Request, err error) error {
+	if request.Preview {
+		return err
+	}
+	if r.Changed > 0 {
+		err = fmt.Errorf("after %d changes: %w", r.Changed, err)
+	}
+	if r.Next != "" {
+		// The position has the action's beginning, so the continuation leaves out the timers that have moved since.
+		return fmt.Errorf("%w; continue with --after %s", err, r.Next)
+	}
+	_, isAnswered := errors.AsType[*web.Problem](err)
+	if request.By != "" && request.To.IsZero() && !isAnswered {
+		return fmt.Errorf("%w; some timers may have moved, so list them before you repeat the command", err)
+	}
+	return err
 }

@@ -64,17 +64,19 @@ func (c *commandLine) listPending(ctx context.Context, kind oncall.Kind, filter 
 
 func (c *commandLine) changePending(ctx context.Context, verb oncall.Verb, request oncall.Request) error {
 	// Neither a limit nor a state alone says which of several components is meant.
-	if c.callsSeveral() && len(c.program.Components) > 1 && !request.Preview && !request.IsSingle() {
+	needsComponent := c.callsSeveral() && len(c.program.Components) > 1 && !request.IsSingle()
+	if needsComponent && !request.Preview {
 		return usagef("name one of %s with --component", strings.Join(c.componentNames(), ", "))
 	}
 	return c.callPending(ctx, verb.Kind(), &request.Filter, func(service oncall.Client, table *itemTable) error {
 		result, err := service.Act(ctx, verb, request, table.print)
-		if err != nil && result.Changed > 0 && !request.Preview {
-			return fmt.Errorf("after %d changes: %w", result.Changed, err)
-		} else if err != nil {
-			return err
+		if err != nil {
+			return result.Interruption(&request, err)
 		}
 		line, err := result.Summary(verb, &request, table.count)
+		if needsComponent {
+			line = strings.Replace(line, "add --yes", "add --component "+table.service+" --yes", 1)
+		}
 		if err == nil {
 			table.println(line)
 		}
