@@ -63,7 +63,7 @@ func (s *Service) describeInstance(e *env) checkpoints.Instance {
 	host, _ := os.Hostname() // The console can do without it.
 	self := checkpoints.Instance{
 		Service: d.Name, Host: host, Address: s.config.Address, Build: cmp.Or(d.build, ownBuild()), StartedAt: s.started,
-		Topic: d.Topic, Divided: d.divided, Reads: map[string][]string{},
+		Topic: d.Topic, Divided: d.divided, Component: s.config.deployment != nil, Reads: map[string][]string{},
 	}
 	topics := d.Folds
 	if d.Topic != "" {

@@ -91,6 +91,7 @@ func blockedTakeover(f *fixture) {
 	next.awaitPage("/metrics", `stela_service_unfolded_view_seconds{service="`+f.name+`"} 36\d\d`)
 	next.awaitPage("/ops/status", "no instance has folded the views")
 	next.awaitAnnouncement(`"viewsFrozen":true`)
+	next.awaitAnnouncement(`"component":true`)
 	next.stop()
 	next = f.serveBeside(f.model(2, otherColumns))
 	f.exec("drop view report")

@@ -43,6 +43,8 @@ type Instance struct {
 	Source  string `json:"source,omitempty"` // of an entity's own records; version 0.8 leaves it out
 	Store   string `json:"store,omitempty"`  // "postgres", or "" for a directory
 	Divided bool   `json:"divided,omitempty"`
+	// Component says that the program runs MainAll. Only such a program has the flag --component, which a drop needs.
+	Component bool `json:"component,omitempty"`
 	// KeepsInputTime says that the instance knows the member inputTime of a timer's move, which version 0.8 ignores.
 	KeepsInputTime bool `json:"keepsInputTime,omitempty"`
 	// Reads has the event types of each input or projected topic. An empty list stands for all types.

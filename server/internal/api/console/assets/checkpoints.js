@@ -120,7 +120,7 @@ function instanceOf(at, status, listing) {
     pendingCalls: numberOf(status.pendingCalls), failingCalls: numberOf(status.failingCalls),
     failingTimers: numberOf(status.failingTimers), timerDue: Date.parse(textOf(status.timerDueAt)) || Infinity,
     waitsForDatabase: status.waitsForDatabase === true, viewsFrozen: status.viewsFrozen === true,
-    cannotTakeOver: status.cannotTakeOver === true,
+    cannotTakeOver: status.cannotTakeOver === true, isComponent: status.component === true,
   };
 }
 

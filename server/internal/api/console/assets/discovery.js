@@ -206,5 +206,7 @@ export function effectCommands(instance, kind, { stream, key }) {
  */
 export function parkedCommands(instance, { topic, partition, offset }) {
   const choice = ['--topic', topic, '--partition', String(partition), '--offset', String(offset)];
-  return [commandOf(instance, 'parked', 'replay'), commandOf(instance, 'parked', 'drop', ...choice)];
+  // A program with a single service rejects this flag.
+  const component = instance?.isComponent ? ['--component', instance.service] : [];
+  return [['replay'], ['drop', ...choice]].map((words) => commandOf(instance, 'parked', ...words, ...component));
 }
