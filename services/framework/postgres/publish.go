@@ -18,6 +18,8 @@ import (
 const (
 	// settleTime lets the instances of other versions reconnect after an outage, before they count as gone.
 	settleTime = 15 * time.Second
+	// silentAfter is longer than the time between two signs of life of a version that has an instance.
+	silentAfter = 10 * time.Second
 	// overtakeTime bounds the pause of the old version's fold in one attempt to take over.
 	overtakeTime = time.Second
 	// Readers queue behind a waiting change of a view, so it gives up soon and is tried again. The time is
@@ -35,7 +37,7 @@ func (s *store) Publish(ctx context.Context) error {
 			return err
 		case published == own:
 			// An administrator may change the grants or enable row security at any time.
-			err := cmp.Or(s.recordGrants(ctx, tx), s.applyRowSecurity(ctx, tx))
+			err := cmp.Or(s.recordGrants(ctx, tx), s.restoreViews(ctx, tx), s.applyRowSecurity(ctx, tx))
 			if err != nil || !settled || time.Since(s.swept) < time.Minute {
 				return err
 			}
@@ -43,7 +45,7 @@ func (s *store) Publish(ctx context.Context) error {
 			s.sweepErr = s.sweep(ctx, tx, removeAfter)
 			return nil
 		case published > own && (!settled || idle < external.GoneAfter):
-			return fmt.Errorf("version %d has taken over, so this instance can be stopped", published)
+			return overtakenBy(published, idle)
 		case published >= 0:
 			if err := s.overtake(ctx, tx, published); err != nil {
 				return external.TakeoverError{Err: fmt.Errorf("version %d stays published: %w", published, err)}
@@ -53,7 +55,7 @@ func (s *store) Publish(ctx context.Context) error {
 		return s.replaceViews(ctx, tx, published)
 	})
 	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && failure.Code == hasDependents {
-		err = fmt.Errorf("%q; drop that object, and create it again afterwards", failure.Detail)
+		err = fmt.Errorf("%q; drop the dependent object, and create it again after the takeover", failure.Detail)
 	}
 	if switched && err != nil {
 		return external.TakeoverError{Err: fmt.Errorf("version %d cannot take over yet: %w", own, err)}
@@ -65,6 +67,35 @@ func (s *store) Publish(ctx context.Context) error {
 		return cmp.Or(err, s.sweepErr, errGarbled)
 	}
 	return cmp.Or(err, s.sweepErr)
+}
+
+// overtakenBy says what an operator should do with an instance whose version is older than the published one.
+func overtakenBy(published int, idle time.Duration) error {
+	if idle >= silentAfter {
+		return fmt.Errorf("version %d has the views but no instance, so this version takes them back after a minute", published)
+	}
+	return fmt.Errorf("version %d has taken over, so this instance can be stopped unless you are rolling back", published)
+}
+
+// restoreViews creates the views that an administrator has dropped. It leaves out tables that have never had
+// a view, because an administrator may have added them to the version's schema and not want them published.
+func (s *store) restoreViews(ctx context.Context, tx pgx.Tx) error {
+	rows, _ := tx.Query(ctx, `select name from `+s.grantsTable()+`
+		where to_regclass($1 || '.' || quote_ident(name)) is null and to_regclass($2 || '.' || quote_ident(name)) is not null`,
+		quote(s.model.name), quote(s.schema))
+	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	if _, err := tx.Exec(ctx, limitLockWait); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := s.replaceView(ctx, tx, name); err != nil {
+			return fmt.Errorf("create the missing view %s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // Views implements external.Store.

@@ -143,13 +143,19 @@ func versions(f *fixture) {
 	old := f.serve(f.model(1, "create table obsolete ()")).ready()
 	f.exec(`create role analyst; grant usage on schema NAME to analyst; grant select on NAME.totals to analyst;
 		create view report as select total from NAME.totals`)
-	f.serve(f.model(2, "alter table totals alter total type bigint")).await("status", "view report depends on")
+	next := f.serve(f.model(2, "alter table totals alter total type bigint")).await("status", "view report depends on")
 	f.awaitRows("table NAME.obsolete; table report", "[1]")
 	f.exec("drop view report")
 	f.awaitRows("set role analyst; select pg_typeof(total), to_regclass('NAME.obsolete') is null from NAME.totals", "[bigint t]")
 	f.add("a", 2)
 	f.contains(old.getNewest("a"), "200 3.")
 	old.await("status", "version 2 has taken over")
+	f.exec("drop view NAME.totals")
+	f.awaitTotals("[a 3]")
+	next.stop()
+	f.awaitRows("select count(*) from pg_stat_activity where application_name = 'NAME_v2'", "[0]")
+	f.exec("update NAME_v2.stela_version set seen = now() - interval '10 seconds'")
+	old.await("status", "version 2 has the views but no instance")
 }
 
 func rollback(f *fixture) {
