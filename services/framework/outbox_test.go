@@ -237,6 +237,17 @@ func TestRefusalEndsATimerAndIsListed(t *testing.T) {
 		g.command(0, "a", "join", nil)
 		g.awaitStatus(0, func(s Status) bool { return s.Aside == 1 })
 		g.expectPlan(g.release(gymRelease{}), "status 0")
+		var last string
+		keepLast := func(records []client.Record, _ int64) error {
+			for i := range records {
+				last = string(records[i].Value)
+			}
+			return nil
+		}
+		g.must(g.log.Stream("gym", "a").Replay(g.t.Context(), client.StreamReplay{Current: true, Visit: keepLast}))
+		if !strings.Contains(last, `"state":"refused"`) || !strings.Contains(last, "too late") {
+			g.t.Errorf("the timer's last record is %s", last)
+		}
 	})
 }
 

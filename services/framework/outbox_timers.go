@@ -3,11 +3,13 @@ package framework
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/services/framework/internal/calls"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/outbox"
 	"github.com/stela-db/stela/services/framework/internal/timers"
@@ -132,12 +134,26 @@ func (t *outboxTimer[S]) fire(d *Decider, s S, alarm outbox.Alarm) (Decision, er
 	}
 	d.firing, d.inputID = &e, cmp.Or(e.Alias, e.Key)
 	d.inputTime = withFixedOffset(*cmp.Or(outbox.ProgressOf(d.tx, d.stream, e.Key).InputTime, e.Due))
-	return t.end(d, e.Key, func() error {
+	decision, err := t.end(d, e.Key, func() error {
 		if err := t.handle(d, s, e.Data); err != nil {
 			return err
 		}
 		return t.checkAdvance(d, &e)
 	})
+	if decision.Aside != "" {
+		decision.changes = append(decision.changes, t.refusal(d, e.Key, decision.Aside))
+	}
+	return decision, err
+}
+
+// refusal returns the note that tells readers of the log a refused timer from one that has done its work. The note
+// follows the timer's end, so it changes no row.
+func (t *outboxTimer[S]) refusal(d *Decider, key, reason string) outbox.Change {
+	before := outbox.NoteOf(d.tx, t.stored(), d.stream, key)
+	report := calls.Report{State: outbox.Refused, HandlerErr: errors.New(reason)}
+	note, _ := report.After(&before, d.now, calls.Privacy{OfHandler: d.keys != nil})
+	note.Effect, note.Key = t.stored(), key
+	return note.Change()
 }
 
 // checkAdvance fails if the handler of a timer has started that timer again unchanged. It would repeat its

@@ -32,7 +32,7 @@ const (
 	Failing   State = "failing"   // The attempts go on.
 	Responded State = "responded" // The handler has failed on the response.
 	GivenUp   State = "given-up"  // The call waits for the handler of its failure.
-	Refused   State = "refused"   // A handler has ended the call with a refusal.
+	Refused   State = "refused"   // A handler has ended the call or the timer with a refusal.
 	Waiting   State = "waiting"   // A due timer waits for a parked input. One whose handler fails is Failing.
 )
 

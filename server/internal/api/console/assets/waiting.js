@@ -250,7 +250,7 @@ function rejections(service, steps, troubles) {
   return troubles.filter((trouble) => trouble.kind === 'rejected').flatMap((trouble) => {
     const step = steps.find(({ record }) => positionOf(record) === positionOf(trouble));
     if (!step) return [];
-    // The record itself has the refusal of a call, which failedCalls shows.
+    // The record itself has the refusal of a call or a timer, which failedCalls shows.
     if (step.effects?.changes.some((change) => change.state === 'refused')) return [];
     const input = trouble.ofStream ? `a timer of the stream ${shorten(step.record.key ?? '', 80)}` : step.title;
     return { tone: 'bad', service, headline: `${shorten(service.name, 60)} has rejected ${input}`, detail: reasonOf(trouble) };
@@ -258,7 +258,7 @@ function rejections(service, steps, troubles) {
 }
 
 /**
- * Returns the calls that have ended without success. Nothing waits for them, but their work is not done.
+ * Returns the calls and timers that have ended without success. Nothing waits for them, but their work is not done.
  * @param {Step[]} steps
  * @param {Pending[]} pending
  * @param {(record: StoryRecord) => Service | undefined} serviceOf
@@ -271,11 +271,12 @@ function failedCalls(steps, pending, serviceOf) {
     const givenUp = all.findLast(({ note }) => note.state === 'given-up')?.note;
     const last = all.at(-1);
     if (!last || !['refused', 'given-up'].includes(last.note.state)) return [];
-    const { record, note: { name, state, handlerError } } = last;
+    const { record, note: { kind, name, state, handlerError } } = last;
     const service = serviceOf(record);
-    const headline = givenUp ? `${name} was given up, ${whyGivenUp(givenUp)}` : `the response to ${name} was refused`;
+    const refusal = kind === 'timer' ? `the timer ${name} was refused` : `the response to ${name} was refused`;
+    const headline = givenUp ? `${name} was given up, ${whyGivenUp(givenUp)}` : refusal;
     const outcome = state === 'refused' ? `Its handler has refused to go on: ${handlerError}` : 'Its handler has decided what follows.';
-    const detail = `${describe('call', name, record, service)}, has ended. ${outcome}`;
+    const detail = `${describe(kind, name, record, service)}, has ended. ${outcome}`;
     return { tone: state === 'refused' ? 'bad' : 'warn', headline, detail, service };
   });
 }
