@@ -34,7 +34,7 @@ test('back-off and dead letters are options', async () => {
   await topic.send(1);
   await take(topic, 1, () => Promise.reject(new Reject()), { backoff: 5, maxBackoff: 50, deadLetters });
   expect(await configsOf(`/queues/${name}`)).toMatchObject({ 'share.retry.backoff.ms': '5', 'share.retry.backoff.max.ms': '50', [copies]: 'true' });
-  expect((await api(`/topics/${deadLetters}`)).configs).toMatchObject({ 'retention.ms': '-1' });
+  expect((await api(`/topics/${deadLetters}`)).configs).toMatchObject({ 'errors.deadletterqueue.group.enable': 'true' });
 
   await api(`/queues/${name}`, 'PUT', { configs: { [copies]: 'false' } });
   await topic.work(name, () => {}, { deadLetters, signal: AbortSignal.abort() });
