@@ -216,7 +216,6 @@ func TestActionNamesTheNewKeyOfATimer(t *testing.T) {
 }
 
 func TestCallThatWasNeverSentHasNotActed(t *testing.T) {
-
 	withPayroll(t, nil, func(p *payroll) {
 		p.command(0, "a", "bill", "sent")
 		p.command(0, "a", "bill", "queued")
@@ -227,12 +226,12 @@ func TestCallThatWasNeverSentHasNotActed(t *testing.T) {
 	})
 	withPayroll(t, func(e *Effect) { e.Rate, e.Concurrency = 1, 1 }, func(p *payroll) {
 		var want []string
-		for _, stream := range strings.Fields("a b c d e f") {
+		for stream := range strings.FieldsSeq("a b c d e f") {
 			p.command(0, stream, "bill", stream)
 		}
 		p.act("calls/give-up", members{"all": true})
 		time.Sleep(10 * time.Second)
-		for _, stream := range strings.Fields("a b c d e f") {
+		for stream := range strings.FieldsSeq("a b c d e f") {
 			want = append(want, fmt.Sprint(stream, " ", stream, " acted=", slices.Contains(p.attempts(), stream)))
 		}
 		if p.expect(-1, want...); len(p.attempts()) > 4 {

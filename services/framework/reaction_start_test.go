@@ -41,14 +41,16 @@ func TestNewReactionSaysWhereItStarts(t *testing.T) {
 		"several streams": {"paid", nil, func(c *Entity[gymMember], count counter) {
 			OnEach(c, "payments", "paid", func(key string, _ gymVisit) []string { return []string{key} }, count)
 		}, 3},
-		"foreign records": {"", func(c *Entity[gymMember], _ counter) { c.Trust("payments", "bank", "paid") },
+		"foreign records": {
+			"", func(c *Entity[gymMember], _ counter) { c.Trust("payments", "bank", "paid") },
 			func(c *Entity[gymMember], count counter) {
 				if c.trusted["payments"] == nil {
 					c.Trust("payments", "bank", "paid")
 				}
 				OnForeign(c, "payments", func(r event.StoredEvent) string { return r.Stream },
 					func(d *Decider, s gymMember, _ event.StoredEvent) error { return count(d, s, gymVisit{}) })
-			}, 4},
+			}, 4,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGym(t, func(g *gym) {

@@ -27,7 +27,7 @@ test('an order is placed and watched until it has shipped', async (t) => {
 
   const story = await open(t);
   await story.visit('story', { id });
-  await story.sees(/records in 6 topics/, 'mail.sent', /caused by order.placed/);
+  await story.sees(/records in 7 topics/, 'mail.sent', /caused by order.placed/);
   assert.equal(await story.page.locator('.timeline b').first().innerText(), 'order.submitted');
 
   await tab.fill({ Payment: 'declined:card_declined' });
