@@ -58,7 +58,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "services: billing: an input overtakes a due timer", file: "services/framework/timer_order.go",
-		from: "in.turn = in.recordTurn(w.now())",
+		from: "in.turn = in.recordTurn(now)",
 		to:   "in.turn = timers.Turn{}",
 		test: "./services/framework TestRandomReleasesBillExactly",
 	},
