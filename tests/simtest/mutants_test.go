@@ -52,8 +52,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "services: billing: a command overtakes a due timer", file: "services/framework/stream_writer.go",
-		from: "in.turn = timers.Turn{At: w.now(), Deadline:",
-		to:   "in.turn = timers.Turn{Deadline:",
+		from: "in.turn = timers.Turn{At: w.now(), Deadline: time.Now().Add(maxTimerWait)}",
+		to:   "in.turn = timers.Turn{}",
 		test: "./services/framework TestRandomReleasesBillExactly",
 	},
 	{
