@@ -46,7 +46,7 @@ type ReplayRequest struct {
 // is open before To, so the same offsets always give the same records. To stop before open
 // transactions instead, take To from StableOffsets.
 func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
-	r := &replay{request: request, progress: Progress{Cut: Offsets{}}, logger: c.config.Logger}
+	r := &replay{client: c, request: request, progress: Progress{Cut: Offsets{}}, logger: c.config.Logger}
 	var spans []*span
 	for topic, offsets := range request.To {
 		for partition, end := range offsets {
@@ -62,12 +62,8 @@ func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 	if r.progress.Total == 0 {
 		return nil
 	}
-	ends, err := c.EndOffsets(ctx, slices.Sorted(maps.Keys(request.To))...)
-	if err != nil {
-		return fmt.Errorf("replay: %w", err)
-	}
-	if !ends.Includes(request.To) {
-		return fmt.Errorf("replay: the log ends at %s, before %s", ends, request.To)
+	if err := c.checkReached(ctx, request.To); err != nil {
+		return err
 	}
 	k, err := c.kafka()
 	if err != nil {
@@ -95,6 +91,20 @@ func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 	}
 }
 
+var errNotReached = errors.New("the log ends")
+
+// checkReached returns an error unless the log has all records before some offsets.
+func (c *Client) checkReached(ctx context.Context, to Offsets) error {
+	ends, err := c.EndOffsets(ctx, slices.Sorted(maps.Keys(to))...)
+	if err != nil {
+		return fmt.Errorf("replay: %w", err)
+	}
+	if !ends.Includes(to) {
+		return fmt.Errorf("replay: %w at %s, before %s", errNotReached, ends, to)
+	}
+	return nil
+}
+
 // maxUnknownTopic is how often in a row a topic may be unknown before it counts as deleted. A node
 // that has just started may not know it yet.
 const maxUnknownTopic = 12
@@ -107,6 +117,7 @@ func isPermanent(err error) bool {
 
 // A replay is the state of one call of Replay.
 type replay struct {
+	client    *Client
 	request   ReplayRequest
 	progress  Progress
 	histories histories // that this replay has met
@@ -119,17 +130,22 @@ type replay struct {
 // maxSilentStall is how long a replay waits for records before it says so.
 const maxSilentStall = 10 * time.Second
 
-// noteStall warns once if the responses have been empty for a while.
-func (r *replay) noteStall(empty bool) {
+// noteStall reports whether the responses have been empty for another while. It warns the first time.
+func (r *replay) noteStall(empty bool) bool {
 	switch {
 	case !empty:
 		r.stalled = time.Time{}
 	case r.stalled.IsZero():
 		r.stalled = time.Now()
-	case !r.warned && time.Since(r.stalled) >= maxSilentStall:
-		r.warned = true
-		r.logger.Warn("a replay waits for a node, the tier or an open transaction; see 'stela cluster health'", "at", r.progress.Cut.String())
+	case time.Since(r.stalled) >= maxSilentStall:
+		if !r.warned {
+			r.logger.Warn("a replay waits for a node, the tier or an open transaction; see 'stela cluster health'",
+				"at", r.progress.Cut.String())
+		}
+		r.stalled, r.warned = time.Time{}, true
+		return true
 	}
+	return false
 }
 
 func (r *replay) report() {
@@ -162,7 +178,12 @@ func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*sp
 	for running := len(byLeader); running > 0 && visitErr == nil && !isPermanent(fetchErr); {
 		select {
 		case parts := <-responses:
-			r.noteStall(len(parts) == 0)
+			if r.noteStall(len(parts) == 0) {
+				// A shorter topic may have taken the name. After any other error, the replay goes on waiting.
+				if err := r.client.checkReached(ctx, r.request.To); errors.Is(err, errNotReached) {
+					return nil, err
+				}
+			}
 			visitErr = r.visit(parts)
 		case err := <-ended:
 			running, fetchErr = running-1, cmp.Or(err, fetchErr)

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/tests/testcluster"
 )
 
@@ -115,4 +116,38 @@ func TestReplayFollowsLeaders(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "UNKNOWN_TOPIC") {
 		t.Errorf("while the topic is deleted: %d records, %v", visited, err)
 	}
+}
+
+// The new topic ends exactly where the replay waits, so no fetch fails.
+func TestReplayEndsWhenItsTopicIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		config := testcluster.NewVirtual(t, 1).ClientConfig()
+		c := must(client.New(config))
+		defer c.Close()
+		createWithOneRecord := func() {
+			create(t, c, "t", 1)
+			producer := must(c.Producer(client.ProducerConfig{}))
+			defer producer.Close()
+			if err := producer.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte("first")}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		createWithOneRecord()
+		open := must(kgo.NewClient(kgo.SeedBrokers(config.Brokers...), kgo.Dialer(config.Dial), kgo.TransactionalID("open")))
+		defer open.Close()
+		if err := open.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		must(open.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).First())
+
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		err := c.Replay(ctx, client.ReplayRequest{To: client.Offsets{"t": {2}}, Visit: func(client.Record) error {
+			defer createWithOneRecord()
+			return c.DeleteTopic(ctx, "t")
+		}})
+		if err == nil || !strings.Contains(err.Error(), "the log ends at") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
