@@ -21,7 +21,7 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/jsonmembers"
 )
 
-// maxCommandID bounds the id of a command, which its events carry as their correlation id.
+// maxCommandID bounds the id of a command.
 const maxCommandID = 256
 
 // Command declares a command with a JSON body of type C. The handler gets the stream's state and
@@ -66,7 +66,8 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 		id = rand.Text()
 	}
 	in := newInput(c.name, name, stream, id)
-	in.Correlation, in.Data = id, named{name, handle}
+	// Other streams may use the same id, and a story would then mix their records.
+	in.Correlation, in.Data = in.ID, named{name, handle}
 	if in.Value = body; c.personal.used || len(body) == 0 {
 		in.Value = c.bodies[name].Hide(body)
 	}

@@ -252,6 +252,19 @@ func TestRefusalEndsATimerAndIsListed(t *testing.T) {
 }
 
 // The loops continue the trace of an intent's cause, and link to that of a timer's input.
+// A story follows the correlation id, and a key counts only for one command on one stream.
+func TestCommandsWithOneKeyHaveTheirOwnCorrelationIDs(t *testing.T) {
+	c, seen := gymRelease{}.component(nil), map[string]bool{}
+	for _, stream := range []string{"ann", "bea", "signup"} {
+		first, err := c.NewCommand("visit", stream, "signup", nil)
+		retry, _ := c.NewCommand("visit", stream, "signup", nil)
+		if err != nil || seen[first.Correlation] || retry.Correlation != first.Correlation {
+			t.Errorf("%s has the correlation id %q, and its retry %q: %v", stream, first.Correlation, retry.Correlation, err)
+		}
+		seen[first.Correlation] = true
+	}
+}
+
 func TestStartsKeepTheTraceOfTheirDecision(t *testing.T) {
 	const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 	withGym(t, func(g *gym) {
@@ -269,7 +282,7 @@ func TestStartsKeepTheTraceOfTheirDecision(t *testing.T) {
 		tx := core.database.Begin()
 		defer tx.Discard()
 		call, timer := core.definition.effects[0].Pending(tx, "", 1)[0].Cause, slices.Collect(core.Timers(tx))[0]
-		if call.TraceParent != trace || call.Correlation != "command" || timer.TraceParent != trace || timer.Correlation != "command" {
+		if call.TraceParent != trace || call.Correlation != in.ID || timer.TraceParent != trace || timer.Correlation != in.ID {
 			g.t.Errorf("the call has the cause %+v, and the timer is %+v", call, timer)
 		}
 	})
