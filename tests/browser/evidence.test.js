@@ -223,6 +223,22 @@ test('what an instance of version 0.8 does not report is unknown', async (t) => 
   await lacks(tab, /caught up|report no|rejected no/);
 });
 
+test('a read model whose views may be outdated is not shown as caught up', async (t) => {
+  const tab = await open(t, admin);
+  for (const [flag, headline] of Object.entries({
+    waitsForDatabase: 'an instance that waits for its database',
+    viewsFrozen: 'views that no instance is known to keep current',
+    cannotTakeOver: 'a version that cannot take over the views',
+  })) {
+    const service = flag.toLowerCase();
+    const state = flag === 'viewsFrozen' ? 'ready' : 'catching-up';
+    await announce(`${service}-checkpoints`, { service, state, lag: 0, lagMs: 0, [flag]: true }, {});
+    await tab.visit('service', { name: service });
+    await tab.sees(new RegExp(`${service} has ${headline}`));
+    await lacks(tab, /caught up|keeping up/);
+  }
+});
+
 test('the page of a service is harmless with hostile names, and so are its commands', async (t) => {
   await cluster.api('POST', '/topics', { name: 'forged', partitions: 1, configs: { 'eventstore.enable': true } });
   await cluster.api('POST', `/topics/forged/streams/${encodeURIComponent(hostile)}`, [event('e1', markup)]);
