@@ -195,7 +195,7 @@ cross: ## compile for every platform
 .PHONY: long
 long: build ## upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|ChangeOverFromConditions|OldPendingCalls|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
+		-run '^Test(RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
 		./tests/compat ./cmd/stela ./cmd/shop ./tests/crossing ./cmd/internal/monitoring
 
 .PHONY: smoke

@@ -22,7 +22,7 @@ const lastWithConditions = "f516eed6"
 // of both forms stay pending, and then retires its conditions.
 func TestChangeOverFromConditions(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs git and the history; runs in `make ci`")
+		t.Skip("needs git and the history; runs in `make soak`")
 	}
 	tree := testprogram.Tree(t, lastWithConditions)
 	old, bridge := buildService(t, "billing", tree, "before.go", "conditions.go"), buildService(t, "billing", tree, "after.go", "conditions.go")

@@ -54,16 +54,18 @@ func TestOldPendingCalls(t *testing.T) {
 		must(t, "delete the checkpoints", log.DeleteTopic(t.Context(), "parcels-checkpoints"))
 		p.retireConditions(program)
 	})
-	t.Run("through 0.7", func(t *testing.T) {
-		if testing.Short() {
-			t.Skip("needs git and the history; runs in `make ci`")
-		}
-		p := openParcels(t, pendingArchive("7eb40cdb", "conditions"), "kept")
-		p.finishPending(buildService(t, "parcels", testprogram.Tree(t, lastWithConditions), "conditions.go"))
-		testcluster.Stop(t, p.process)
-		p.retireConditions(program)
-		p.await("/parcels/pending", finishedParcel)
-	})
+}
+
+// TestConditionsFinishOnTheirLastRelease lets 0.7 finish what 0.6 has left pending, before this release takes over.
+func TestConditionsFinishOnTheirLastRelease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git and the history; runs in `make soak`")
+	}
+	p := openParcels(t, pendingArchive("7eb40cdb", "conditions"), "kept")
+	p.finishPending(buildService(t, "parcels", testprogram.Tree(t, lastWithConditions), "conditions.go"))
+	testcluster.Stop(t, p.process)
+	p.retireConditions(buildService(t, "parcels", ".", "explicit.go"))
+	p.await("/parcels/pending", finishedParcel)
 }
 
 func pendingArchive(release, form string) string {
