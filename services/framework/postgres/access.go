@@ -55,6 +55,18 @@ const grantText = `concat_ws(' ', privilege_type, ` + granteeName + `, is_granta
 
 func (s *store) grantsTable() string { return quote(s.model.name, "stela_grants") }
 
+// restoreGrants grants SELECT on a view as recordGrants has last seen it, to the roles that still exist.
+func (s *store) restoreGrants(ctx context.Context, tx pgx.Tx, name string) error {
+	grants, err := generate(ctx, tx, `select format('grant select on %s to %s %s', $1::text, part[1],
+			case when part[2] = 't' then 'with grant option' end)
+		from `+s.grantsTable()+`, unnest(grants) recorded, regexp_match(recorded, '^SELECT (.*) ([tf])$') part
+		where name = $2 and (part[1] = 'public' or to_regrole(part[1]) is not null)`, quote(s.model.name, name), name)
+	if err != nil {
+		return err
+	}
+	return attempt(ctx, tx, grants)
+}
+
 // recordGrants stores the grants of each view. They must outlast the view, which disappears with a
 // dropped schema, and while a version without its table is published.
 func (s *store) recordGrants(ctx context.Context, tx pgx.Tx) error {

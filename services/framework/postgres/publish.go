@@ -91,9 +91,14 @@ func (s *store) restoreViews(ctx context.Context, tx pgx.Tx) error {
 		return err
 	}
 	for _, name := range names {
-		if err := s.replaceView(ctx, tx, name); err != nil {
+		err := s.replaceView(ctx, tx, name)
+		if err == nil {
+			err = s.restoreGrants(ctx, tx, name)
+		}
+		if err != nil {
 			return fmt.Errorf("create the missing view %s: %w", name, err)
 		}
+		s.Logger.Warn("a published view was missing, and is created again", "service", s.model.name, "view", name)
 	}
 	return nil
 }

@@ -152,6 +152,7 @@ func versions(f *fixture) {
 	old.await("status", "version 2 has taken over")
 	f.exec("drop view NAME.totals")
 	f.awaitTotals("[a 3]")
+	f.awaitRows("set role analyst; select total from NAME.totals", "[3]")
 	next.stop()
 	f.awaitRows("select count(*) from pg_stat_activity where application_name = 'NAME_v2'", "[0]")
 	f.exec("update NAME_v2.stela_version set seen = now() - interval '10 seconds'")
