@@ -81,6 +81,7 @@ you add --yes. Each stream records who has acted and why.`,
 			if err := finish(); err != nil {
 				return command.Usage(err)
 			}
+			command.SurviveClosedOutput() // A reader such as head would end the action halfway, without a word.
 			return g.printPending(cmd.Context(), action.Kind(), args, func(c *framework.Client, _ string, visit func([]framework.PendingItem) error) (string, error) {
 				count := 0
 				result, err := c.ChangePending(cmd.Context(), action, request, func(items []framework.PendingItem) error {

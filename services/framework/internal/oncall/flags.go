@@ -22,7 +22,7 @@ func (f *Filter) addFlags(flags *flag.FlagSet, kind Kind, limit int) {
 	flags.StringVar(&f.Key, "key", "", "only the one with this `key`")
 	flags.StringVar(&f.State, "state", "", "only those in this `state`: "+strings.Join(kind.States(), ", "))
 	flags.IntVar(&f.Limit, "limit", limit, "stop after this `number` of them; 0 means all")
-	flags.StringVar(&f.After, "after", "", "continue at the `position` where --limit has stopped")
+	flags.StringVar(&f.After, "after", "", "continue at the `position` where --limit or an interruption has stopped")
 }
 
 // AddFlags declares the flags of an action. The returned function completes and checks the request after they are parsed.

@@ -105,7 +105,7 @@ func (c *commandLine) identify(ctx context.Context, service instance, name strin
 	switch {
 	case responded && problem.Status == http.StatusUnauthorized:
 		err = fmt.Errorf("%w; log in with --user, --token-file or --certs", err)
-	case responded && problem.Status == http.StatusForbidden:
+	case responded && problem.Status == http.StatusForbidden, errors.Is(err, context.Canceled):
 	case err != nil:
 		err = fmt.Errorf("%w; start the service, or name its address with --service", err)
 	case status.Service != name:

@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"os/signal"
 	"strings"
+	"syscall"
 	"text/tabwriter"
 
 	"github.com/stela-db/stela/services/framework/internal/oncall"
@@ -68,6 +70,7 @@ func (c *commandLine) changePending(ctx context.Context, verb oncall.Verb, reque
 	if needsComponent && !request.Preview {
 		return usagef("name one of %s with --component", strings.Join(c.componentNames(), ", "))
 	}
+	signal.Ignore(syscall.SIGPIPE) // A reader such as head would end the action halfway, without a word.
 	return c.callPending(ctx, verb.Kind(), &request.Filter, func(service oncall.Client, table *itemTable) error {
 		result, err := service.Act(ctx, verb, request, table.print)
 		if err != nil {
