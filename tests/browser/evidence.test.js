@@ -225,6 +225,9 @@ test('what an instance of version 0.8 does not report is unknown', async (t) => 
 
 test('a read model whose views may be outdated is not shown as caught up', async (t) => {
   const tab = await open(t, admin);
+  await cluster.api('POST', '/topics', { name: 'rents', partitions: 1, configs: { 'eventstore.enable': true } });
+  await cluster.api('POST', '/topics/rents/streams/flat-2', [event('e1', 'rent.paid')]);
+  const position = { reads: { rents: [] }, offsets: { rents: [1] }, lag: 0, lagMs: 0 };
   for (const [flag, headline] of Object.entries({
     waitsForDatabase: 'an instance that waits for its database',
     viewsFrozen: 'views that no instance is known to keep current',
@@ -232,10 +235,13 @@ test('a read model whose views may be outdated is not shown as caught up', async
   })) {
     const service = flag.toLowerCase();
     const state = flag === 'viewsFrozen' ? 'ready' : 'catching-up';
-    await announce(`${service}-checkpoints`, { service, state, lag: 0, lagMs: 0, [flag]: true }, {});
+    await announce(`${service}-checkpoints`, { service, state, ...position, [flag]: true }, {});
     await tab.visit('service', { name: service });
     await tab.sees(new RegExp(`${service} has ${headline}`));
     await lacks(tab, /caught up|keeping up/);
+    await tab.visit('story', { id: 'flat-2' });
+    await tab.sees(new RegExp(`${service} has ${headline}`));
+    await lacks(tab, /Nothing is pending/);
   }
 });
 

@@ -42,7 +42,7 @@ export function serviceView(page) {
     const service = services.find((s) => s.name === name);
     if (!service) {
       page.setTitle(name, { parent });
-      const advice = 'A service appears once it has run, if you may read its topic NAME-checkpoints.';
+      const advice = 'A service appears once it has run and reached its database, if you may read its topic NAME-checkpoints.';
       patch(page.body, emptyState(`There is no service with this name that you may see. ${advice}`));
       return;
     }
@@ -140,13 +140,25 @@ function restOf(service, { isKnown, left }, words) {
 }
 
 /**
+ * Returns what keeps an instance of a read model from making progress.
+ * @param {Instance} instance
+ */
+function obstacleOf({ waitsForDatabase, viewsFrozen, cannotTakeOver }) {
+  if (waitsForDatabase) return 'no database';
+  if (viewsFrozen) return 'views frozen';
+  return cannotTakeOver ? 'blocked' : undefined;
+}
+
+/**
  * @param {Service} service
  * @param {number} now
  */
 function instancesOf({ live, latest, unnamed }, now) {
-  const stateOf = (/** @type {Instance} */ i) => (live.includes(i) ? i.state : 'stopped');
-  const tones = /** @type {const} */ ({ ready: 'good', stopped: 'bad' });
-  const toneOf = (/** @type {string} */ state) => (state === 'ready' || state === 'stopped' ? tones[state] : 'warn');
+  const stateOf = (/** @type {Instance} */ i) => (live.includes(i) ? obstacleOf(i) ?? i.state : 'stopped');
+  const toneOf = (/** @type {string} */ state) => {
+    if (state === 'ready') return 'good';
+    return state === 'catching-up' ? 'warn' : 'bad';
+  };
   /** @type {Column<Instance>[]} */
   const columns = [
     { title: 'Host', minor: true, cell: (i) => h('bdi', {}, shorten(i.host, 60)) },

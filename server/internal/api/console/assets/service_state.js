@@ -133,7 +133,7 @@ async function storedLagOf(last, discovery) {
  * @param {Lag} lag
  */
 export function lagCount({ group, isDown }, { events, atMost }) {
-  if (events === undefined) return ['unknown', atMost !== undefined && h('small', {}, ` at most ${count(atMost)}`)];
+  if (events === undefined) return [h('span', {}, 'unknown'), atMost !== undefined && h('small', {}, ` at most ${count(atMost)}`)];
   return isDown && group ? link('group', { name: group.name }, count(events)) : count(events);
 }
 

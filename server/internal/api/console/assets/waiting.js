@@ -9,7 +9,7 @@ import { count, duration, shorten } from './format.js';
 import { link } from './page.js';
 import { commandList } from './parts.js';
 import { headerOf } from './record.js';
-import { isListed, isReported, itemsOf } from './service_state.js';
+import { databaseProblems, isListed, isReported, itemsOf } from './service_state.js';
 import { notice, section } from './widgets.js';
 
 /** @import { Explanation } from './causes.js' */
@@ -207,6 +207,12 @@ function check(service, steps, pending, troubles, now) {
     waits.push({ tone: 'info', headline: `${name} has yet to handle ${titlesOf(inputs)}`, detail });
   } else if (inputs.length > 0) {
     unknown.push(`${name} has not reported on ${titlesOf(inputs)} yet.`);
+  }
+
+  if (steps.some((step) => isInput(service, step.record))) {
+    for (const { headline } of databaseProblems(service)) {
+      waits.push({ tone: 'bad', headline: `${name} has ${headline}`, detail: 'Its views may lack events of this story.', service });
+    }
   }
 
   const passed = service.topic ? undecided.filter((step) => !inputs.includes(step)) : [];
