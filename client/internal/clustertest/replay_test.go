@@ -125,7 +125,9 @@ func TestReplayEndsWhenItsTopicIsReplaced(t *testing.T) {
 		c := must(client.New(config))
 		defer c.Close()
 		createWithOneRecord := func() {
-			create(t, c, "t", 1)
+			if err := c.CreateTopics(t.Context(), client.Topic{Name: "t", Partitions: 1}); err != nil {
+				t.Fatal(err)
+			}
 			producer := must(c.Producer(client.ProducerConfig{}))
 			defer producer.Close()
 			if err := producer.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte("first")}); err != nil {
