@@ -59,11 +59,6 @@ func backfillEnd(id string) []outbox.Change {
 
 type backfillHandler[S any] func(d *Decider, s S) error
 
-// anyBackfillHandler matches the backfillHandler of every type of state.
-type anyBackfillHandler interface{ isBackfill() }
-
-func (backfillHandler[S]) isBackfill() {}
-
 // decide runs the handler, unless the stream consists of records that other programs have written.
 func (handle backfillHandler[S]) decide(d *Decider, s S, id string) (Decision, error) {
 	isOwn := d.exists

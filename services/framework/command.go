@@ -66,8 +66,11 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 		id = rand.Text()
 	}
 	in := newInput(c.name, name, stream, id)
-	// Other streams may use the same id, and a story would then mix their records.
-	in.Correlation, in.Data = in.ID, named{name, handle}
+	in.Correlation = in.ID // Other streams may use the same id, and a story would then mix their records.
+	in.Data = named{name, handler[S](func(d *Decider, s S) error {
+		d.inputID = id
+		return handle(d, s)
+	})}
 	if in.Value = body; c.personal.used || len(body) == 0 {
 		in.Value = c.bodies[name].Hide(body)
 	}

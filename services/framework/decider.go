@@ -59,17 +59,11 @@ func (d *Decider) InputTime() time.Time {
 	return d.inputTime
 }
 
-// inputID returns the id by which the sender knows an input. Its field ID may be a hash of it.
+// inputID returns the id by which the sender knows an input. Its field ID may be a hash of it. A command
+// sets its own, in NewCommand.
 func inputID(in *event.StoredEvent) string {
-	switch data := in.Data.(type) {
-	case routed:
+	if data, ok := in.Data.(routed); ok {
 		return cmp.Or(data.id, in.ID)
-	case named:
-		switch data.value.(type) {
-		case dueTimer, callResponse, anyBackfillHandler:
-		default:
-			return in.Correlation
-		}
 	}
 	return in.ID
 }
