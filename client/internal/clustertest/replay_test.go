@@ -3,7 +3,9 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,38 +120,45 @@ func TestReplayFollowsLeaders(t *testing.T) {
 	}
 }
 
-// The new topic ends exactly where the replay waits, so no fetch fails.
+// The topic is replaced after the replay has checked its end, and before it connects for its first fetch.
 func TestReplayEndsWhenItsTopicIsReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		config := testcluster.NewVirtual(t, 1).ClientConfig()
-		c := must(client.New(config))
-		defer c.Close()
-		createWithOneRecord := func() {
-			if err := c.CreateTopics(t.Context(), client.Topic{Name: "t", Partitions: 1}); err != nil {
-				t.Fatal(err)
-			}
-			producer := must(c.Producer(client.ProducerConfig{}))
+		admin := must(client.New(config))
+		defer admin.Close()
+		createWith := func(records ...*client.Record) error {
+			producer := must(admin.Producer(client.ProducerConfig{}))
 			defer producer.Close()
-			if err := producer.Produce(t.Context(), &client.Record{Topic: "t", Value: []byte("first")}); err != nil {
-				t.Fatal(err)
-			}
+			err := admin.CreateTopics(t.Context(), client.Topic{Name: "t", Partitions: 1})
+			return errors.Join(err, producer.Produce(t.Context(), records...))
 		}
-		createWithOneRecord()
-		open := must(kgo.NewClient(kgo.SeedBrokers(config.Brokers...), kgo.Dialer(config.Dial), kgo.TransactionalID("open")))
-		defer open.Close()
-		if err := open.BeginTransaction(); err != nil {
+		if err := createWith(&client.Record{Topic: "t"}, &client.Record{Topic: "t"}); err != nil {
 			t.Fatal(err)
 		}
-		must(open.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).First())
+		var replaces atomic.Bool
+		dial := config.Dial
+		config.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if replaces.Swap(false) {
+				if err := errors.Join(admin.DeleteTopic(ctx, "t"), createWith(&client.Record{Topic: "t"})); err != nil {
+					t.Error(err)
+				}
+			}
+			return dial(ctx, network, address)
+		}
+		c := must(client.New(config))
+		defer c.Close()
+		end := must(c.EndOffsets(t.Context(), "t"))
+		replaces.Store(true)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		err := c.Replay(ctx, client.ReplayRequest{To: client.Offsets{"t": {2}}, Visit: func(client.Record) error {
-			defer createWithOneRecord()
-			return c.DeleteTopic(ctx, "t")
+		visited := 0
+		err := c.Replay(ctx, client.ReplayRequest{To: end, Visit: func(client.Record) error {
+			visited++
+			return nil
 		}})
-		if err == nil || !strings.Contains(err.Error(), "the log ends at") {
-			t.Errorf("got %v", err)
+		if visited != 1 || err == nil || !strings.Contains(err.Error(), "the log ends at") {
+			t.Errorf("%d records, %v", visited, err)
 		}
 	})
 }
