@@ -237,7 +237,7 @@ test('a read model whose views may be outdated is not shown as caught up', async
     const state = flag === 'viewsFrozen' ? 'ready' : 'catching-up';
     await announce(`${service}-checkpoints`, { service, state, ...position, [flag]: true }, {});
     await tab.visit('service', { name: service });
-    await tab.sees(new RegExp(`${service} has ${headline}`));
+    await tab.sees(`The service has ${headline}.`);
     await lacks(tab, /caught up|keeping up/);
     await tab.visit('story', { id: 'flat-2' });
     await tab.sees(new RegExp(`${service} has ${headline}`));
