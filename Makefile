@@ -48,7 +48,7 @@ PROCESS_TESTS := TestDemo TestKillLeader TestKillAll TestStreamCommit TestQueueL
 # With ALL=1, as in `make ci`, it runs every package, except for three that have targets of their own.
 PACKAGES = $(shell $(GO) list ./... | grep -vE '/tests/(charttest|crossing|endurance)$$')
 
-# These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
+# These tests run in `make chart`, `make long`, `make crossings` and `make endurance`, which have what they need.
 APART := ^Test(Chart|ChartExample|ChartValues|Crossings|ErasureByBytes|Endurance)$$
 
 # The files of browser tests to run, without .test.js.
@@ -192,9 +192,12 @@ cross: ## compile for every platform
 		$(GO) build -buildvcs=false -ldflags '-s -w' -o "$${XDG_CACHE_HOME:-$$HOME/.cache}/stela-cross/$$platform/" ./cmd/stela ./cmd/shop; \
 	done
 
+# Each crossing starts a cluster with all its clients. The gate keeps those of a loss, retention, an erasure and an upgrade.
+SOAK_CROSSINGS := ^TestCrossings$$/^(restore|nodes|tiering|gathering|compaction|trim|conversion|recreation|promotion|partitions)$$
+
 .PHONY: long
 long: build ## upgrades (need git), full disks, the alerts, a disaster, lost regions, crossed features and the start pages
-	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
+	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -skip '$(SOAK_CROSSINGS)' \
 		-run '^Test(RollingUpgrade|NewClusterOfTwoReleases|ServiceUpgrade|OldRegistryDuringAnUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|DiskWithoutASize|Prometheus|Disaster|LossOfARegion|RegionsPage|ConfirmRestore|Forget.*|StartPages|FirstExamples|Crossings|ErasureByBytes|ErasureSearch)$$' \
 		./tests/compat ./cmd/stela ./cmd/shop ./tests/crossing ./cmd/internal/monitoring
 
@@ -239,7 +242,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier sim-link sim-schemas sim-regions cuts fuzz clients small-disks polyglot schemas packages containers chart
+	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full crossings browser proxy openapi race sim sim-tier sim-link sim-schemas sim-regions cuts fuzz clients small-disks polyglot schemas packages containers chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -265,6 +268,10 @@ full: build ## run the tests at their full length, with new seeds
 race: build ## run the tests under the race detector (needs a C compiler)
 	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(APART)' $$($(GO) list ./... | grep -v -e /tests/simtest -e /tests/tidy -e /cmd/ -e /tests/compat -e /tests/crossing -e /tests/endurance)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
+
+.PHONY: crossings
+crossings: build ## cross every change that removes, moves or rewinds data with every holder of a position
+	@$(GOTEST) crossings $(TAGS) -timeout 20m -run '^TestCrossings$$' ./tests/crossing
 
 # In `make soak`, they are a part of `make full`.
 .PHONY: seeds

@@ -48,7 +48,11 @@ func openFolder(t *testing.T, release string, count int) {
 	}
 	unpack(t, archive, n.Dir)
 	want := slices.DeleteFunc(readLines(t, listed), added.MatchString)
-	for _, when := range []string{"opened", "opened again"} {
+	starts := []string{"opened", "opened again"}
+	if testing.Short() && release != oldRelease {
+		starts = starts[:1]
+	}
+	for i, when := range starts {
 		n.startAll(built)
 		got := n.describe()
 		if count == 1 {
@@ -66,7 +70,7 @@ func openFolder(t *testing.T, release string, count int) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s: old release (-), this release (+):\n%s", when, diff)
 		}
-		if when == "opened again" {
+		if i == len(starts)-1 {
 			n.finishClosedTopic(want)
 		}
 		n.StopAll()

@@ -13,9 +13,11 @@ var regressions = []struct {
 	faults string
 	found  string
 }{
+	{1, "flipped-bit", "a node with one damaged record refused to start"},
+	{3000000001, "tier-outage,tier-rebuild", "consumers spun while the tier was down; a node that was stopped while its rebuild waited for the tier failed"},
+	{3000000003, "tier-copied", "after a leader had run with a copy of the tier, the cluster took its own mark for a foreign one"},
 	{2, "lost-log", "a node without its log refused to start, or voted without what it had acknowledged"},
 	{1, "lost-votes", "a node without its term and vote had to be emptied by hand"},
-	{1, "flipped-bit", "a node with one damaged record refused to start"},
 	{2, "restored-backup", "no replicas were compared because snapshots had replaced all entries of the metadata"},
 	{2326, faultsOnly(), "entries that a snapshot needs were missing on a node that had rejoined"},
 	{3117, faultsOnly(), "a leader with slow reads that was stopped soon after its start never ended"},
@@ -29,8 +31,6 @@ var regressions = []struct {
 	{42, "", "the copy of a node that had joined was restored under another number"},
 	{581748605, "", "the last founder lost its disk and was started without --join"},
 	{1000000054, "", "a fault that was meant for a dead node ended the start of its successor"},
-	{3000000001, "tier-outage,tier-rebuild", "consumers spun while the tier was down; a node that was stopped while its rebuild waited for the tier failed"},
-	{3000000003, "tier-copied", "after a leader had run with a copy of the tier, the cluster took its own mark for a foreign one"},
 	{3000000122, "", "a read of the newest match returned an empty page while the tier was slow"},
 	{3000000128, "", "the check of a damaged backup ignored the pause that grows with its objects"},
 	{3000000139, "", "a chain that had lost one list of slices counted as moved away"},
